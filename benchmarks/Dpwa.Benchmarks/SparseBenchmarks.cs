@@ -48,7 +48,8 @@ public class SparseBenchmarks
         _messages = [.. _blocks.Select(block => MessageFor(block.Count, random))];
         (_anchor, _changes) = (_model.ToSnapshot(), new(_blocks, StripeMap.For(_method, _blocks.Length)));
         MethodParts parts = _worker.Worker.Parts.Model!.Parts;
-        _block = new(_changes, new(isOn: true, _model.Layout.Tensors.Length), new(parts), parts.Context.Peers, random);
+        var publisher = new Publisher(parts.Context, parts.History, parts.Policies, parts.Live, parts.Contacts);
+        _block = new(_changes, new(isOn: true, _model.Layout.Tensors.Length), publisher, parts.Context.Peers, random);
         _method.Reset(_blocks.Length);
     }
 

@@ -55,12 +55,12 @@ internal static unsafe partial class Exports
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_release_standbys")]
     public static Status ReleaseStandbys(long worker, int trainsAgain) =>
-        Call(() => NativeWorker.Of(worker).Worker.Steps.Merge.ReleaseStandbys(trainsAgain != 0));
+        Call(() => NativeWorker.Of(worker).Worker.Ended?.ReleaseStandbys(trainsAgain != 0));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_keep_final_model")]
     public static Status KeepFinalModel(long worker) => OnModel(worker, static own =>
     {
-        own.Worker.Steps.Merge.KeepFinalModel();
+        own.Worker.Ended?.KeepFinalModel();
         return true;
     });
 

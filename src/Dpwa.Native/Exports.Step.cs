@@ -30,7 +30,7 @@ internal static unsafe partial class Exports
     public static Status Step(long worker, NativeStep* step) => OnModel(worker, own =>
     {
         CountBatches(own.Worker.Loop, ref At(step));
-        own.Worker.Parts.Watch.Role.HasTracker = step->HasTracker != 0;
+        own.Worker.Parts.Sessions.Role.HasTracker = step->HasTracker != 0;
         if (own.IsInStep && own.Worker.Wait(step->Loss, MaxWait) is null)
             return false;
         own.IsInStep = false;

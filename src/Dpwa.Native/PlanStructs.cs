@@ -106,8 +106,8 @@ internal struct NativeStep
     public void Set(Worker worker, bool continues)
     {
         Continues = continues ? 1 : 0;
-        IsMain = worker.Parts.Watch.Role.IsMain ? 1 : 0;
-        StandsIn = worker.Parts.Watch.Role.IsTemporary ? 1 : 0;
+        IsMain = worker.Parts.Sessions.Role.IsMain ? 1 : 0;
+        StandsIn = worker.Parts.Sessions.Role.IsTemporary ? 1 : 0;
         HasSchedules = worker.Entry.HasSchedules ? 1 : 0;
         RelativeSize = worker.Parts.Heartbeats.View.RelativeSize;
         Scale = worker.Loop.Scale(Optimizer, ScalingMode);

@@ -277,11 +277,11 @@ public sealed class TrainingSimulation
         if (trainer is null)
             return;
         DpwaOptions options = simulated.Worker.Endpoint.Options;
-        bool needsModel = isLate || simulated.Steps.Merge.OtherSaver is not null;
+        bool needsModel = isLate || simulated.Worker.Sessions.Current.Ended?.OtherSaver is not null;
         if (needsModel && options.Bootstrap != BootstrapSource.None)
         {
             trainer.Parameters.Load();
-            await simulated.Steps.JoinAsync(options.Timeout, isOptional: true, simulated.Wait, NoLimit).ConfigureAwait(false);
+            await simulated.Steps.Join.JoinAsync(options.Timeout, isOptional: true, simulated.Wait, NoLimit).ConfigureAwait(false);
             trainer.Parameters.Store();
         }
 
@@ -306,7 +306,7 @@ public sealed class TrainingSimulation
         if (simulated.Host.IsDown)
             return;
         trainer.Parameters.Load();
-        _merged![worker] = await simulated.Steps.MergeAsync(new(Wait: null), simulated.Wait, NoLimit).ConfigureAwait(false);
+        _merged![worker] = await simulated.Steps.Merge.MergeAsync(new(Wait: null), simulated.Wait, NoLimit).ConfigureAwait(false);
         trainer.Parameters.Store();
         if (_merged[worker]!.Saves)
             SavedAt = Time;

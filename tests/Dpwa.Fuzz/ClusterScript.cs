@@ -38,7 +38,7 @@ internal static class ClusterScript
         cluster.Events.Watch(RunAsync());
 
         async ValueTask RunAsync() =>
-            then((await worker.Steps.JoinAsync(wait, isOptional, worker.Wait, Forever).ConfigureAwait(false))!.Value);
+            then((await worker.Steps.Join.JoinAsync(wait, isOptional, worker.Wait, Forever).ConfigureAwait(false))!.Value);
     }
 
     /// <summary>Merges the model of a worker with all others, and then calls <paramref name="then"/>.</summary>
@@ -48,7 +48,7 @@ internal static class ClusterScript
         VirtualWorker worker = cluster[index];
         cluster.Events.Watch(RunAsync());
 
-        async ValueTask RunAsync() => then((await worker.Steps.MergeAsync(new(wait), worker.Wait, Forever).ConfigureAwait(false))!);
+        async ValueTask RunAsync() => then((await worker.Steps.Merge.MergeAsync(new(wait), worker.Wait, Forever).ConfigureAwait(false))!);
     }
 
     /// <summary>Shuts a worker down. It tells its peers.</summary>

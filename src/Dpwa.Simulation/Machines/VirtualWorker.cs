@@ -15,7 +15,7 @@ internal sealed class VirtualWorker
         Host = host;
         Model = model;
         Worker.Bind(model, memory: null);
-        Steps = new(Worker);
+        Steps = new TrainerWiring(Worker).CreateSteps();
         Wait = waiter.WaitAsync;
         host.Accept = endpoint.Connections.AcceptedAsync;
         Worker.Begin();

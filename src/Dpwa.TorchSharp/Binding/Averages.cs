@@ -48,7 +48,7 @@ internal sealed class Averages(List<MovingAverage> all, Worker worker, double? s
         if (all is [] || result is not { Saves: true, HasStaleAverages: true } || Lag == 0)
             return;
         all.ForEach(average => average.Update(Lag * stretch ?? 1));
-        worker.Steps.Merge.KeepFinalModel();
+        worker.Ended?.KeepFinalModel();
     }
 
     private static bool Trains(OptimizerHelper optimizer, MovingAverage average) =>

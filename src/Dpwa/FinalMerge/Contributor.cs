@@ -18,7 +18,7 @@ namespace Dpwa.FinalMerge;
 /// <see cref="TakeBlocks"/> can be called while a request is in progress.
 /// </remarks>
 internal sealed class Contributor(
-    WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, PeerRecord peer)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, MergeMembers members, ParameterLayout layout, PeerRecord peer)
 {
     /// <summary>The number of failures in a row after which a live peer is left out.</summary>
     private const int MaxAttempts = 8;
@@ -137,14 +137,14 @@ internal sealed class Contributor(
 
             // A peer that has finished answers "busy" until it has stopped its updates, which it is about to do.
             // Neither that nor an outage counts against it.
-            WorkerEntry? entry = Array.Find(heartbeats.View.Live, live => live.Id == peer.Id);
+            WorkerEntry? entry = members.View.FindAwaited(peer.Id);
             bool isComing = failure.Kind == FailureKind.Busy && entry?.Stage == RunStage.Finished;
             if (isComing || heartbeats.Liveness.MayBeInOutage(peer.Id))
                 failures = 0;
             else
                 failures++;
 
-            if (!failure.IsTransient || failures >= AttemptsFor(failure, entry) || heartbeats.View.IsGone(peer.Id))
+            if (!failure.IsTransient || failures >= AttemptsFor(failure, entry) || members.View.IsGone(peer.Id))
                 break;
             await context.PauseAsync(isComing ? PeerProbe.RetryDelay : context.Options.Timeout / 10).ConfigureAwait(false);
         }

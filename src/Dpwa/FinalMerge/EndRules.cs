@@ -42,7 +42,7 @@ internal static class EndRules
     /// <summary>Returns this worker's stage after an event.</summary>
     /// <param name="record">The record, without the peers whose final model this worker rejects, or whose save has timed out.</param>
     /// <param name="happened">The event.</param>
-    public static RunStage Next(MembershipSnapshot record, EndEvent happened) => (record.Self.Stage, happened) switch
+    public static RunStage Next(MergeView record, EndEvent happened) => (record.Self.Stage, happened) switch
     {
         (RunStage.Training, EndEvent.LoopEnded) => Finished,
 
@@ -63,10 +63,10 @@ internal static class EndRules
     };
 
     /// <summary>Returns the worker that holds the role, or else the one that is next in line.</summary>
-    public static WorkerEntry SaverIn(MembershipSnapshot record) => FirstOf(record, Finished, Standby);
+    public static WorkerEntry SaverIn(MergeView record) => FirstOf(record, Finished, Standby);
 
     /// <summary>Returns the live saver, or else the lowest rank among this worker and the peers in the given stages.</summary>
-    private static WorkerEntry FirstOf(MembershipSnapshot record, params RunStage[] stages) => record.Live
+    private static WorkerEntry FirstOf(MergeView record, params RunStage[] stages) => record.Awaited
         .Where(peer => peer.Stage == Saver || stages.Contains(peer.Stage))
         .Append(record.Self)
         .OrderByDescending(worker => worker.Stage == Saver)
@@ -74,29 +74,29 @@ internal static class EndRules
         .ThenBy(worker => worker.Name, StringComparer.Ordinal)
         .First();
 
-    private static bool IsNextInLine(MembershipSnapshot record) => SaverIn(record) == record.Self;
+    private static bool IsNextInLine(MergeView record) => SaverIn(record) == record.Self;
 
     /// <summary>
     /// Returns true if this worker is to compute the mean. Standbys are passed over, because they have returned to their
     /// programs, and do not look at the record until they have to save.
     /// </summary>
-    private static bool MayMerge(MembershipSnapshot record) => !IsCutOff(record) && FirstOf(record, Finished) == record.Self;
+    private static bool MayMerge(MergeView record) => !IsCutOff(record) && FirstOf(record, Finished) == record.Self;
 
     /// <summary>Returns true if this worker has no route to some peers. If it merged, both sides would save a model.</summary>
-    private static bool IsCutOff(MembershipSnapshot record) => record.CutOff.Length > 0;
+    private static bool IsCutOff(MergeView record) => record.WithoutRoute.Length > 0;
 
     /// <summary>
     /// Returns true if this saver must yield to another, which has a result already or has a lower rank. Two workers
     /// can take the role at the same moment, or on both sides of an outage.
     /// </summary>
-    private static bool HasRival(MembershipSnapshot record) =>
+    private static bool HasRival(MergeView record) =>
         OtherSavers(record).Any(peer => peer.Announced is not null || peer.Precedes(record.Self));
 
-    private static bool IsSaverLost(MembershipSnapshot record) => record.Saved is null && record.Gone.Any(peer => peer.Stage == Saver);
+    private static bool IsSaverLost(MergeView record) => record.Saved is null && record.Gone.Any(peer => peer.Stage == Saver);
 
     /// <summary>Returns true if a higher rank has given up waiting for this saver, and has taken over the same model.</summary>
-    private static bool IsReplaced(MembershipSnapshot record) =>
+    private static bool IsReplaced(MergeView record) =>
         OtherSavers(record).Any(peer => peer.Accepted == record.Self.Accepted && record.Self.Precedes(peer));
 
-    private static IEnumerable<WorkerEntry> OtherSavers(MembershipSnapshot record) => record.Live.Where(peer => peer.Stage == Saver);
+    private static IEnumerable<WorkerEntry> OtherSavers(MergeView record) => record.Awaited.Where(peer => peer.Stage == Saver);
 }

@@ -17,8 +17,8 @@ namespace Dpwa.FinalMerge;
 /// better peer's model, and then judges the other peers again.
 /// </remarks>
 internal sealed class FinalAverage(
-    WorkerContext context, ITransport transport, Heartbeats heartbeats, Replica replica, ModelTransfer transfer, ProfileJudge judge,
-    OwnContribution own)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, MergeMembers members, Replica replica, ModelTransfer transfer,
+    ProfileJudge judge, OwnContribution own)
 {
     /// <summary>With shared data, the residuals of this many peers are as good as those of all. It also limits the downloads.</summary>
     private const int FewPeers = 3;
@@ -75,14 +75,14 @@ internal sealed class FinalAverage(
     /// </summary>
     private List<Contributor> Candidates()
     {
-        MembershipSnapshot record = heartbeats.View;
+        MergeView record = members.View;
         return
         [
             .. from peer in context.Peers.Ids.Except(_ownerVerdicts.Keys).Select(context.Peers.Record).OfType<PeerRecord>()
-               let entry = Array.Find(record.Live, live => live.Id == peer.Id)
+               let entry = record.FindAwaited(peer.Id)
                where !record.IsGone(peer.Id) && entry is null or { Stage: not RunStage.Training, HoldsModel: false }
                orderby peer.IsUnreachable && !transport.IsConnected(peer.Id), entry?.Steps descending
-               select new Contributor(context, transport, heartbeats, _layout, peer),
+               select new Contributor(context, transport, heartbeats, members, _layout, peer),
         ];
     }
 

@@ -16,7 +16,8 @@ namespace Dpwa.FinalMerge;
 /// peers.
 /// </remarks>
 internal sealed class FinalDownload(
-    WorkerContext context, ITransport transport, Heartbeats heartbeats, ModelTransfer transfer, ModelComparison comparison)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, MergeMembers members, ModelTransfer transfer,
+    ModelComparison comparison)
 {
     /// <summary>The final model that has turned out to be an outlier, if any.</summary>
     public FinalId Rejected { get; private set; }
@@ -29,7 +30,7 @@ internal sealed class FinalDownload(
         {
             Arrived = (_, _, _) => lastAnswerAt = context.Now,
         };
-        while (heartbeats.View is { Self.HoldsModel: false } record)
+        while (members.View is { Self.HoldsModel: false } record)
         {
             WorkerEntry? holder = ChooseHolder(record, final);
             bool isOverdue = context.Now > lastAnswerAt + context.Deadline + context.Options.OutageTimeout;
@@ -44,14 +45,14 @@ internal sealed class FinalDownload(
             if (model?.Body is not null && model.Info.Incarnation == holder.Incarnation)
                 Commit(model, final);
             else
-                await heartbeats.WhenChangedAsync(record).ConfigureAwait(false);
+                await heartbeats.WhenChangedAsync(record.Members).ConfigureAwait(false);
         }
 
         return true;
     }
 
     /// <summary>Returns a random peer that has the weights, preferably one that is connected; null if there is none.</summary>
-    private WorkerEntry? ChooseHolder(MembershipSnapshot record, FinalModel final) => record.Live
+    private WorkerEntry? ChooseHolder(MergeView record, FinalModel final) => record.Awaited
         .Where(peer => peer.HoldsModel && peer.Accepted == final.Id.Nonce)
         .MinBy(peer => (!transport.IsConnected(peer.Id), context.Peers.NextRandom()));
 

@@ -13,9 +13,12 @@ namespace Dpwa.FinalMerge;
 /// No training follows the merge, so nothing would repair the harm of one stale or diverged model in the mean. The saver
 /// therefore compares each peer's ledger and sketch of the weights with its own. Either of the two may be left out.
 /// </remarks>
-internal sealed class ProfileJudge(WorkerContext context, Replica replica, ModelComparison comparison, DecisionLog decisions)
+internal sealed class ProfileJudge(
+    WorkerContext context, MergeMembers members, Replica replica, ModelComparison comparison, DecisionLog decisions)
 {
-    private double Slack => Staleness.SlackOf(comparison.Pace, context.Options);
+    private ClusterPace Pace => comparison.Pace with { Workers = members.View.Awaited.Length + 1 };
+
+    private double Slack => Staleness.SlackOf(Pace, context.Options);
 
     /// <summary>Returns the verdicts on the saver's model and on a peer's. At least one of them is merged.</summary>
     /// <param name="saver">The model of the saver.</param>
@@ -103,7 +106,7 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
     /// <summary>Decides whether both models go into the mean. The most complete one is never diluted with one that lacks much.</summary>
     private ExchangeAction Decide(ModelProfile own, ModelProfile theirs, bool sendsResidual)
     {
-        ExchangeAction action = Staleness.DecideInMerge(own.History, theirs.History, comparison.Pace, context.Options);
+        ExchangeAction action = Staleness.DecideInMerge(own.History, theirs.History, Pace, context.Options);
         bool haveMetAnybody = own.Info.Version.Lineage != 0 || theirs.Info.Version.Lineage != 0;
         if (action != ExchangeAction.Average || !haveMetAnybody || context.Options.Bootstrap == BootstrapSource.None)
             return action;
@@ -114,7 +117,7 @@ internal sealed class ProfileJudge(WorkerContext context, Replica replica, Model
         bool isSparseWithCommonData = replica.History.IsSparse && own.Ledger.Plan.Terms.Data != DataKind.Own;
         if (!isAnyComplete && !isSparseWithCommonData)
             return ExchangeAction.Average;
-        if (comparison.WereParted(own.Ledger, theirs.Ledger))
+        if (comparison.WereParted(own.Ledger, theirs.Ledger, Pace))
             return Reunion.Decide(own.Ledger, theirs.Ledger);
         if (!replica.History.IsSparse)
             return ExchangeAction.Average;

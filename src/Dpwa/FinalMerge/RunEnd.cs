@@ -14,14 +14,14 @@ namespace Dpwa.FinalMerge;
 /// the saver. After that, <see cref="Saving"/> takes over.
 /// <para>
 /// There are two views of the run's record. <see cref="Record"/> hides the final models and savers that this worker has
-/// rejected, so the choice of a model or a saver uses it. <c>heartbeats.View</c> is unfiltered, and tells what the
+/// rejected, so the choice of a model or a saver uses it. <c>members.View</c> is unfiltered, and tells what the
 /// peers are doing. Each read of either may return a newer view, so decisions that must agree with each other share one
 /// local <c>record</c>.
 /// </para>
 /// </remarks>
 internal sealed class RunEnd(
     WorkerContext context, Heartbeats heartbeats, RunWatch watch, ReplicaHistory history, IPeerUpdates method, OwnContribution own,
-    FinalAverage average, FinalDownload download, EndRequest request)
+    FinalAverage average, FinalDownload download, MergeMembers members)
 {
     /// <summary>The interval at which a worker polls for a condition that no event reports.</summary>
     public static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(10);
@@ -32,7 +32,7 @@ internal sealed class RunEnd(
     /// <summary>The share of the final model's progress below which a worker's own weights are not nearly equal to it.</summary>
     private const double FarBehind = 0.75;
 
-    private readonly SaverFilter _filter = new(context, heartbeats, history, own, download);
+    private readonly SaverFilter _filter = new(context, members, history, own, download);
 
     /// <summary>The wait for peers that still train. It is set before the first attempt, and so before there is a result.</summary>
     private TrainerWait? _wait;
@@ -56,8 +56,10 @@ internal sealed class RunEnd(
         SavedElsewhere,
     }
 
-    /// <summary>How this worker ends. The training thread replaces it if the worker is preempted while it waits.</summary>
-    public EndRequest Request { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = request;
+    public MergeMembers Members => members;
+
+    /// <inheritdoc cref="MergeMembers.Request"/>
+    public EndRequest Request => members.Request;
 
     public OwnContribution Own => own;
 
@@ -70,10 +72,10 @@ internal sealed class RunEnd(
     public string[] CutOffFrom { get; private set; } = [];
 
     /// <summary>The record without the final models that this worker rejects, and without the savers that have timed out.</summary>
-    public MembershipSnapshot Record => _filter.Apply(heartbeats.View, Result);
+    public MergeView Record => _filter.Apply(members.View, Result);
 
     /// <summary>Whether a peer has yet to get a result. This worker may have what it needs, or may be its only route.</summary>
-    public bool IsNeeded => heartbeats.View.Live.Any(AwaitsResult);
+    public bool IsNeeded => members.View.Awaited.Any(AwaitsResult);
 
     /// <summary>A new copy of the ledger of the shared state.</summary>
     private Ledger Ledger => history.SharedLedger(copy: new Ledger());
@@ -87,8 +89,11 @@ internal sealed class RunEnd(
     /// <inheritdoc cref="SaverFilter.GiveUpOn"/>
     public void GiveUpOn(WorkerEntry saver) => _filter.GiveUpOn(saver);
 
+    /// <inheritdoc cref="IPeerUpdates.ResumeUpdates"/>
+    public void ResumeUpdates() => method.ResumeUpdates();
+
     /// <summary>Moves this worker to its next stage, and returns that. A successor announces the model that it has accepted.</summary>
-    public RunStage Apply(EndEvent happened, MembershipSnapshot? record = null)
+    public RunStage Apply(EndEvent happened, MergeView? record = null)
     {
         RunStage next = EndRules.Next(record ?? Record, happened);
         heartbeats.Publish(self => self with { Stage = next, Announced = next == RunStage.Saver ? Result : self.Announced });
@@ -100,10 +105,9 @@ internal sealed class RunEnd(
     {
         await SendLastUpdatesAsync().ConfigureAwait(false);
         Apply(EndEvent.LoopEnded);
-        heartbeats.Liveness.AwaitSilent(!Request.IsLeaving);
 
         // Finishing triggers another connection attempt to dead peers. Give it time, because the network may have recovered.
-        if (heartbeats.View.Gone.Any(peer => peer.Stage != RunStage.Left))
+        if (members.View.Gone.Any(peer => peer.Stage != RunStage.Left))
             await context.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
 
         await AwaitResultAsync().ConfigureAwait(false);
@@ -144,11 +148,11 @@ internal sealed class RunEnd(
             // Read first, so that a change during the attempt ends the wait below.
             MembershipSnapshot seen = heartbeats.View;
             TrainerWait wait = BeginOrContinueWait();
-            MembershipSnapshot record = Record;
+            MergeView record = Record;
             wait.Observe(record);
             if (wait.IsStranded)
             {
-                CutOffFrom = [.. record.CutOff.OrderBy(peer => peer.Rank).Select(peer => peer.Name)];
+                CutOffFrom = [.. record.WithoutRoute.OrderBy(peer => peer.Rank).Select(peer => peer.Name)];
                 return;
             }
 
@@ -167,18 +171,14 @@ internal sealed class RunEnd(
         // The request changes if this worker is preempted. Peers that are preempted at the same moment need time to
         // finish too, so the wait begins again.
         if (!ReferenceEquals(_wait?.Request, Request))
-        {
-            _wait = new TrainerWait(context, heartbeats, Request);
-            heartbeats.Liveness.AwaitSilent(!_wait.Request.IsLeaving);
-        }
-
+            _wait = new TrainerWait(context, heartbeats, members.View, Request);
         return _wait;
     }
 
     /// <summary>Accepts a peer's final model, or else makes one if that is due.</summary>
     private async Task<Attempt> TryEndAsync(TrainerWait wait)
     {
-        if (heartbeats.View.AnyIs(RunStage.Saver) || !heartbeats.View.AnyIs(RunStage.Training))
+        if (members.View.AnyIs(RunStage.Saver) || !members.View.AnyIs(RunStage.Training))
             await FreezeAsync().ConfigureAwait(false);
 
         WorkerEntry? announcement = AnnouncementIn(Record);
@@ -190,7 +190,7 @@ internal sealed class RunEnd(
         }
 
         // During a failed download, another saver may have appeared. Its model is tried first, in the next attempt.
-        MembershipSnapshot record = Record;
+        MergeView record = Record;
         if (AnnouncementIn(record)?.Id != announcement?.Id)
             return Attempt.MustWait;
         if (record.Saved is not null)
@@ -212,8 +212,8 @@ internal sealed class RunEnd(
     private bool ConfirmRole() => Apply(EndEvent.MeanIsReady) == RunStage.Saver;
 
     /// <summary>Returns a peer that has announced a final model, preferably the present saver.</summary>
-    private static WorkerEntry? AnnouncementIn(MembershipSnapshot record) =>
-        record.Live.OrderBy(peer => peer.Stage).Concat(record.Gone).FirstOrDefault(peer => peer.Announced is not null);
+    private static WorkerEntry? AnnouncementIn(MergeView record) =>
+        record.Awaited.OrderBy(peer => peer.Stage).Concat(record.Gone).FirstOrDefault(peer => peer.Announced is not null);
 
     /// <summary>Makes a peer's model the <see cref="Result"/>. Returns false if its weights are needed, but lost or an outlier.</summary>
     private async Task<bool> TryAcceptAsync(WorkerEntry announcement)
@@ -255,7 +255,7 @@ internal sealed class RunEnd(
 
     /// <summary>After a failed download, returns true if this worker must leave, or the saver can still save its model.</summary>
     private bool MayEndWithOwnWeights(WorkerEntry saver) =>
-        Request.IsLeaving || Record.Live.Any(peer => peer.Id == saver.Id && peer.HoldsModel);
+        Request.IsLeaving || Record.Awaited.Any(peer => peer.Id == saver.Id && peer.HoldsModel);
 
     /// <summary>Averages, and announces the result. A final model that has come from the relay stays as it is.</summary>
     /// <param name="nonce">The nonce of an earlier saver's final model, if there was one.</param>
@@ -332,7 +332,7 @@ internal sealed class RunEnd(
         if (method.Residual is not null || Announcement!.Id != context.Id)
             return;
         TimeSpan deadline = context.Now + TimeToSpread;
-        while (heartbeats.View.AnyIs(RunStage.Finished) && context.Now < deadline)
+        while (members.View.AnyIs(RunStage.Finished) && context.Now < deadline)
             await context.PauseAsync(ShortPause).ConfigureAwait(false);
     }
 

@@ -13,10 +13,10 @@ namespace Dpwa.FinalMerge;
 /// such peers, and so elect another saver.
 /// </remarks>
 internal sealed class SaverFilter(
-    WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, OwnContribution own, FinalDownload download)
+    WorkerContext context, MergeMembers members, ReplicaHistory history, OwnContribution own, FinalDownload download)
 {
     /// <summary>Whether a final model was announced while this worker still trained.</summary>
-    private readonly bool _isLate = heartbeats.View.All.Any(peer => peer.Announced is not null);
+    private readonly bool _isLate = members.View.All.Any(peer => peer.Announced is not null);
 
     private ulong[] _timedOut = [];
 
@@ -26,9 +26,9 @@ internal sealed class SaverFilter(
     /// <summary>Returns the record without the rejected savers and their saves.</summary>
     /// <param name="record">The whole record.</param>
     /// <param name="accepted">The final model that this worker has accepted or made, or null.</param>
-    public MembershipSnapshot Apply(MembershipSnapshot record, FinalModel? accepted) => record with
+    public MergeView Apply(MergeView record, FinalModel? accepted) => record with
     {
-        Live = Array.FindAll(record.Live, peer => Keeps(peer, accepted)),
+        Awaited = Array.FindAll(record.Awaited, peer => Keeps(peer, accepted)),
         Gone = Array.FindAll(record.Gone, peer => Keeps(peer, accepted)),
         Saved = record.Saved is { } saved && IsAcceptable(saved.Model, accepted) ? saved : null,
     };
@@ -62,8 +62,8 @@ internal sealed class SaverFilter(
     /// <summary>Returns the number of steps by which a final model may be behind this worker's.</summary>
     private double AllowedLag()
     {
-        if (_isLate && heartbeats.View.Stop is null)
+        if (_isLate && members.View.Stop is null)
             return 0;
-        return Staleness.SlackOf(new(heartbeats.Liveness.LiveWorkers, default), context.Options);
+        return Staleness.SlackOf(new(members.View.Awaited.Length + 1, default), context.Options);
     }
 }

@@ -44,7 +44,7 @@ internal sealed class Saving(
     private volatile SavedResult? _own;
 
     /// <summary>The last record of this run, once the worker has shut down or has begun the next.</summary>
-    private volatile MembershipSnapshot? _last;
+    private volatile MergeView? _last;
 
     /// <summary>Occurs when a save is known to be done.</summary>
     public event Action? Confirmed;
@@ -81,7 +81,7 @@ internal sealed class Saving(
         }
     }
 
-    private MembershipSnapshot Record => _last ?? end.Record;
+    private MergeView Record => _last ?? end.Record;
 
     private bool IsOver => _last is not null || context.IsClosing;
 
@@ -119,7 +119,7 @@ internal sealed class Saving(
         HasStandbys = true;
         if (Saves)
             return Returns;
-        heartbeats.Liveness.AwaitSilent(true);
+        end.Members.IsStandingBy = true;
         context.Log.Once("stands by")?.StandsBy(Saver.Worker);
         if (!TryAwait(IsSaverDone, timeout: TimeSpan.MaxValue, limit))
             return null;
@@ -188,8 +188,8 @@ internal sealed class Saving(
 
     private bool IsNeededByStandby()
     {
-        MembershipSnapshot record = Record;
-        WorkerEntry[] standbys = Array.FindAll(record.Live, peer => peer.Stage == RunStage.Standby);
+        MergeView record = Record;
+        WorkerEntry[] standbys = Array.FindAll(record.Awaited, peer => peer.Stage == RunStage.Standby);
         if (standbys.Any(peer => peer.KnownSaves < record.Saved?.Saves.Length))
             return true;
         return standbys.Any(peer => !peer.HoldsModel) && record.Self.HoldsModel && GoesOn;
@@ -213,7 +213,7 @@ internal sealed class Saving(
         {
             // A saver that shuts down sends its confirmation and its departure in one message. The record is read
             // before the condition, so that this worker cannot see only the departure, and save again.
-            MembershipSnapshot record = Record;
+            MergeView record = Record;
             if (isDone())
             {
                 Confirmed?.Invoke();

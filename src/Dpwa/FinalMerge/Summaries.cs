@@ -45,7 +45,7 @@ internal static class Summaries
             Contribution verdict = verdicts.GetValueOrDefault(entry.Id, Contribution.NotCollected);
             if (verdict != Contribution.NotCollected)
                 return verdict;
-            if (WhyMissing(record, entry) is { } reason)
+            if (WhyMissing(entry) is { } reason)
                 return reason;
             return method.Residual is null ? Contribution.NotCollected : Contribution.Published;
         }
@@ -67,7 +67,7 @@ internal static class Summaries
             .. record.All.UnionBy(names.Select(name => new WorkerEntry(name, int.MaxValue)), entry => entry.Id)
                 .OrderBy(entry => entry.Rank)
                 .ThenBy(entry => entry.Name, StringComparer.Ordinal)
-                .Select(entry => RowOf(entry, ShareOf(record, entry, final), duration)),
+                .Select(entry => RowOf(entry, ShareOf(entry, final), duration)),
         ];
         return new RunSummary
         {
@@ -97,7 +97,7 @@ internal static class Summaries
         return ledger.Plan.Exists ? RunOutcome.Incomplete : RunOutcome.Finished;
     }
 
-    private static FinalShare ShareOf(MembershipSnapshot record, WorkerEntry entry, FinalModel? final)
+    private static FinalShare ShareOf(WorkerEntry entry, FinalModel? final)
     {
         FinalShare share = final?.Shares switch
         {
@@ -105,7 +105,7 @@ internal static class Summaries
 
             // In a large cluster, the announcement has no room for all workers.
             { Count: >= MembershipFormat.MaxEntries } => new FinalShare(Contribution.Merged),
-            _ => new FinalShare(WhyMissing(record, entry) ?? Contribution.NotCollected, entry.Steps),
+            _ => new FinalShare(WhyMissing(entry) ?? Contribution.NotCollected, entry.Steps),
         };
 
         // A saver that has come only to finish the job has no steps to miss.
@@ -125,15 +125,13 @@ internal static class Summaries
         };
 
     /// <summary>Returns the reason why a worker is not there at the end; null if it is.</summary>
-    private static Contribution? WhyMissing(MembershipSnapshot record, WorkerEntry entry)
+    private static Contribution? WhyMissing(WorkerEntry entry)
     {
         if (!entry.IsHeardOf)
             return Contribution.Absent;
-        if (record.Lost.Concat(record.Silent).Contains(entry))
+        if (entry.Status is MemberStatus.Suspect or MemberStatus.Lost)
             return Contribution.Silent;
-        if (record.IsGone(entry.Id))
-            return Contribution.Gone;
-        return null;
+        return entry.IsLive ? null : Contribution.Gone;
     }
 
     /// <summary>Estimates the <see cref="RunSummary.MissingShare"/>, from the lost updates and the lost samples.</summary>

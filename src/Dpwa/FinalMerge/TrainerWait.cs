@@ -5,7 +5,7 @@ using Dpwa.Monitoring;
 namespace Dpwa.FinalMerge;
 
 /// <summary>Decides how long a worker that has finished waits for peers that still train, or that it has no route to.</summary>
-internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, EndRequest request)
+internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, MergeView first, EndRequest request)
 {
     /// <summary>The steps, beyond a timeout, for which a complete plan waits for the residuals of stragglers.</summary>
     private const int StragglerSteps = 4;
@@ -16,7 +16,7 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     private readonly TimeSpan _began = context.Now;
 
     /// <summary>The entries of the live peers when the wait began.</summary>
-    private readonly WorkerEntry[] _known = heartbeats.View.Live;
+    private readonly WorkerEntry[] _known = first.Awaited;
 
     /// <summary>The elapsed time since which only peers without a route hold up the merge; null if that is not so.</summary>
     private TimeSpan? _strandedAt;
@@ -36,17 +36,18 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     private bool IsLong => Elapsed > FailureDetector.Dead * heartbeats.Interval;
 
     /// <summary>Updates <see cref="IsStranded"/>. Call it with each new record.</summary>
-    public void Observe(MembershipSnapshot record)
+    public void Observe(MergeView record)
     {
         bool awaitsOthers = TrainersIn(record).Length > 0 || record.AnyIs(RunStage.Saver);
-        if (record is { CutOff: not [], Silent: [] } && !awaitsOthers)
+        bool isCutOff = record.WithoutRoute.Length > 0 && !record.Members.AnyIs(MemberStatus.Suspect);
+        if (isCutOff && !awaitsOthers)
             _strandedAt ??= Elapsed;
         else
             _strandedAt = null;
     }
 
     /// <summary>Tells the peers if the wait has expired, which ends theirs too. Tells the user if it takes long.</summary>
-    public void Announce(MembershipSnapshot record)
+    public void Announce(MergeView record)
     {
         if (HasExpired && MayEndRunFor(TrainersIn(record)))
             heartbeats.Publish(self => self with { HasStoppedWaiting = true });
@@ -57,7 +58,7 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     /// <summary>Returns true if no trainer is worth waiting for. The shortest wait of any worker applies to all.</summary>
     /// <param name="record">The record.</param>
     /// <param name="skipsStragglers">true if the last step of a straggler would add nothing.</param>
-    public bool IsOver(MembershipSnapshot record, bool skipsStragglers)
+    public bool IsOver(MergeView record, bool skipsStragglers)
     {
         WorkerEntry[] trainers = TrainersIn(record);
         if (trainers.Length == 0)
@@ -68,13 +69,13 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     }
 
     /// <summary>Returns true if a preempted worker may leave the run to its peers; otherwise, false.</summary>
-    public bool MayLeave(MembershipSnapshot record)
+    public bool MayLeave(MergeView record)
     {
         if (!request.IsLeaving)
             return false;
 
         // A peer that has never joined looks cut off until the relay has answered, so it counts only after a while.
-        if (record.CutOff.Any(peer => peer.Heartbeat > 0 || IsLong))
+        if (record.WithoutRoute.Any(peer => peer.HasJoined || IsLong))
             return true;
         return HasExpired && TrainersIn(record).Any(TrainsOn);
     }
@@ -82,17 +83,17 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     /// <summary>A preempted worker must not end the run for peers that really train, only for those that never came.</summary>
     private bool MayEndRunFor(WorkerEntry[] trainers)
     {
-        if (request.IsLeaving && trainers.Any(peer => peer.Heartbeat > 0))
+        if (request.IsLeaving && trainers.Any(peer => peer.HasJoined))
             return false;
         return trainers.Length > 0;
     }
 
     /// <summary>
-    /// Returns true if the merge may begin without a straggler. It must wait for a silent one, which may be completing
+    /// Returns true if the merge may begin without a straggler. It must wait for a suspect one, which may be completing
     /// the run on the other side of an outage, and for a lower rank, which is to be the saver.
     /// </summary>
     private bool CanSkip(WorkerEntry straggler, WorkerEntry self) =>
-        straggler.Heartbeat > 0 && !heartbeats.Liveness.MayBeInOutage(straggler.Id) && self.Precedes(straggler);
+        straggler.HasJoined && !heartbeats.Liveness.MayBeInOutage(straggler.Id) && self.Precedes(straggler);
 
     /// <summary>
     /// Returns true if a trainer's entry is newer than this wait. If all workers are preempted while their heartbeats
@@ -102,26 +103,26 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     {
         WorkerEntry? before = Array.Find(_known, entry => entry.Id == trainer.Id);
         if (before is null)
-            return trainer.Heartbeat > 0;
+            return trainer.HasJoined;
         return trainer.Heartbeat > before.Heartbeat + BeatsInFlight;
     }
 
     /// <summary>Returns the peers that still train; none once any worker has stopped waiting for them.</summary>
-    private static WorkerEntry[] TrainersIn(MembershipSnapshot record)
+    private static WorkerEntry[] TrainersIn(MergeView record)
     {
-        if (record.Live.Append(record.Self).Any(worker => worker is { HasStoppedWaiting: true, Accepted: 0 }))
+        if (record.Awaited.Append(record.Self).Any(worker => worker is { HasStoppedWaiting: true, Accepted: 0 }))
             return [];
-        return Array.FindAll(record.Live, peer => peer.Stage == RunStage.Training);
+        return Array.FindAll(record.Awaited, peer => peer.Stage == RunStage.Training);
     }
 
-    private void Report(MembershipSnapshot record)
+    private void Report(MergeView record)
     {
         WorkerLog log = context.Log.Visible;
-        WorkerEntry[] silent = [.. record.Silent.Union(record.CutOff)];
-        foreach (WorkerEntry peer in silent)
+        WorkerEntry[] unheard = [.. record.Members.Gone.Where(peer => peer.Status == MemberStatus.Suspect).Union(record.WithoutRoute)];
+        foreach (WorkerEntry peer in unheard)
             log.Once("silent", peer.Name)?.WaitsForSilent(peer.Name, "final merge", context.Options.OutageTimeout.TotalSeconds);
         string howLong = request.Wait is { } limit ? $"for up to {limit.TotalSeconds:0} s" : "until it has finished";
-        foreach (WorkerEntry peer in TrainersIn(record).Except(silent))
+        foreach (WorkerEntry peer in TrainersIn(record).Except(unheard))
             log.Once($"trains {_began}", peer.Name)?.MergeWaits(peer.Name, howLong);
     }
 }

@@ -1,20 +1,26 @@
 using Dpwa.Execution;
 using Dpwa.FinalMerge;
+using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Progress;
+using Dpwa.Replication;
+using Dpwa.Training;
 
 namespace Dpwa.Hosting;
 
 /// <summary>Collects the summary of a run from the parts of a worker, and logs it. Create it right after the last step.</summary>
-internal sealed class EndReport(WorkerParts worker, RunEnd end)
+internal sealed class EndReport(
+    WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, TrainingLoop loop, DataCheck data, RunEnd end)
 {
     // Without a plan, the user is warned if the peers have trained this much longer than this worker.
     private const double MinStepsApart = 50;
     private const double MinShareApart = 0.1;
 
-    private readonly WorkerContext _context = worker.Endpoint;
-    private readonly double _clockAtFinish = worker.History.Version.Clock;
+    private readonly double _clockAtFinish = history.Version.Clock;
+
+    /// <inheritdoc cref="MergeResult.HasStaleAverages"/>
+    public bool HasStaleAverages => end.Own.Residual is not null && loop.Progress.HasPaused;
 
     /// <summary>Returns the summary.</summary>
     /// <param name="record">The record, with the workers' counts.</param>
@@ -22,34 +28,34 @@ internal sealed class EndReport(WorkerParts worker, RunEnd end)
     public RunSummary Summarize(MembershipSnapshot record, string? endedBy)
     {
         FinalTotals totals = end.Result?.Totals
-            ?? new FinalTotals(worker.Heartbeats.History.Age, TimeSpan.Zero, worker.Loop.Progress.RecentLoss ?? double.NaN);
-        Ledger ledger = worker.History.LiveLedger(new());
-        RunSummary summary = Summaries.Of(record, _context.Peers.Names, ledger, end.Result, endedBy, totals.Duration) with
+            ?? new FinalTotals(heartbeats.History.Age, TimeSpan.Zero, loop.Progress.RecentLoss ?? double.NaN);
+        Ledger ledger = history.LiveLedger(new());
+        RunSummary summary = Summaries.Of(record, context.Peers.Names, ledger, end.Result, endedBy, totals.Duration) with
         {
-            HasMixedData = worker.Data.HaveDiffered(record),
-            WhyCoverageIsUnknown = worker.Data.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data),
+            HasMixedData = data.HaveDiffered(record),
+            WhyCoverageIsUnknown = data.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data),
             MergeTime = totals.MergeTime,
             Loss = double.IsFinite(totals.Loss) ? totals.Loss : null,
-            Unit = worker.Loop.Plan.Unit,
+            Unit = loop.Plan.Unit,
         };
 
         // If the final model has come from the relay, this worker has not trained it, and does not know its recipe.
-        if (worker.History.Final is not null)
+        if (history.Final is not null)
             return summary;
         return summary with
         {
-            LearningRateFactor = worker.Loop.Scaling.FinalFactor,
-            Recipe = worker.Loop.Text.DescribeRecipe([.. record.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
+            LearningRateFactor = loop.Scaling.FinalFactor,
+            Recipe = loop.Text.DescribeRecipe([.. record.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
         };
     }
 
     /// <summary>Logs the summary, in whole or as one line, and warns if the run has not ended as it should.</summary>
     public void Log(RunSummary summary, bool isWhole)
     {
-        WorkerLog log = _context.Log.Visible;
+        WorkerLog log = context.Log.Visible;
         if (end.Result is not null)
             WarnOfUndiscoveredWorkers(summary.Workers.Count);
-        if (worker.Loop.Plan.Request is null)
+        if (loop.Plan.Request is null)
             WarnIfPeersTrainedLonger();
 
         string[] missed = [.. summary.Workers.Where(IsMissed).Select(one => one.Name)];
@@ -64,20 +70,20 @@ internal sealed class EndReport(WorkerParts worker, RunEnd end)
     {
         // With a token, the world size is only an upper limit, so it is normal that some ranks never join.
         if (share.Contribution == Contribution.Absent)
-            return !_context.Options.HasToken;
+            return !context.Options.HasToken;
         return share.IsMissing;
     }
 
     private void WarnOfUndiscoveredWorkers(int found)
     {
-        if (_context.Options.Discovery is { Workers: { } expected } discovery && found < expected)
-            _context.Log.Visible.MergeWithoutUnknown(found, expected, $"{discovery}");
+        if (context.Options.Discovery is { Workers: { } expected } discovery && found < expected)
+            context.Log.Visible.MergeWithoutUnknown(found, expected, $"{discovery}");
     }
 
     private void WarnIfPeersTrainedLonger()
     {
-        double clock = worker.History.Version.Clock;
+        double clock = history.Version.Clock;
         if (_clockAtFinish >= MinStepsApart && clock - _clockAtFinish > Math.Max(MinStepsApart, MinShareApart * clock))
-            _context.Log.Visible.Once("ended apart")?.EndedApart(_clockAtFinish, clock);
+            context.Log.Visible.Once("ended apart")?.EndedApart(_clockAtFinish, clock);
     }
 }

@@ -5,6 +5,7 @@ using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Replication;
+using Dpwa.Training;
 
 namespace Dpwa.Hosting;
 
@@ -15,48 +16,74 @@ namespace Dpwa.Hosting;
 /// </remarks>
 internal sealed class EndedRun
 {
-    private readonly WorkerParts _worker;
-    private readonly ModelParts _model;
     private readonly WorkerContext _context;
     private readonly Heartbeats _heartbeats;
-    private readonly RunEnd _end;
+    private readonly WorkerStart _start;
+    private readonly IWaiter _waiter;
+    private readonly RunWatch _watch;
     private readonly EndReport _report;
+    private readonly RescueCheckpoint _rescue;
     private readonly TimeSpan _endedAt;
 
-    /// <summary>Creates the <see cref="Result"/>, with the given <see cref="MergeResult.ExitCode"/>.</summary>
-    public EndedRun(WorkerParts worker, ModelParts model, EndReport report, int exitCode)
+    /// <summary>Whether the worker trains again. The program may still save the old result, but no longer reports it.</summary>
+    private bool _isSuperseded;
+
+    /// <summary>Creates the <see cref="Result"/>, with its summary.</summary>
+    public EndedRun(
+        WorkerContext context, Heartbeats heartbeats, WorkerStart start, IWaiter waiter, RunWatch watch, RunEnd end, EndReport report,
+        FinalOffer offer, RescueCheckpoint rescue, bool endsRun)
     {
-        _worker = worker;
-        _model = model;
-        _context = worker.Endpoint;
-        _heartbeats = worker.Heartbeats;
-        _end = model.End!;
+        _context = context;
+        _heartbeats = heartbeats;
+        _start = start;
+        _waiter = waiter;
+        _watch = watch;
         _report = report;
-        _endedAt = _context.Now;
-        Result = new MergeResult(_context.Name, _end.Result is null ? null : NewSaving())
+        _rescue = rescue;
+        _endedAt = context.Now;
+        End = end;
+        Offer = offer;
+        EndsRun = endsRun;
+
+        string? endedBy = watch.EndedBy ?? end.Record.Saved?.Worker;
+        Result = new MergeResult(context.Name, end.Result is null ? null : NewSaving())
         {
-            ExitCode = exitCode,
-            HasStaleAverages = _end.Own.Residual is not null && worker.Loop.Progress.HasPaused,
+            ExitCode = endsRun && endedBy is null ? 1 : 0,
+            HasStaleAverages = report.HasStaleAverages,
         };
         Saving?.Confirmed += Result.DeleteRescueFile;
         Saving?.Confirmed += Settle;
+        Summarize(endedBy);
     }
 
     public MergeResult Result { get; }
 
-    /// <summary>Whether the worker trains again. The program may still save the old result, but no longer reports it.</summary>
-    public bool IsSuperseded { get; set; }
+    public RunEnd End { get; }
+
+    public FinalOffer Offer { get; }
+
+    /// <summary>Whether this worker's next step starts a new run. It is false if the worker has only left.</summary>
+    public bool EndsRun { get; }
+
+    /// <summary>Whether the program has already waited in <see cref="LingerAsync"/>, so that closing the worker does not.</summary>
+    public bool HasLingered { get; private set; }
+
+    /// <summary>The worker that has the final model if this one has kept its own weights; otherwise, null.</summary>
+    public string? OtherSaver => !Result.HasFinalModel && Saving is { Saves: false } saving ? saving.Saver.Worker : null;
+
+    /// <summary>Whether this worker has kept its own weights, but now replaces the saver, or follows it into another run.</summary>
+    public bool NeedsFinalModel => !Result.HasFinalModel && Saving is { } saving && (saving.Saves || saving.GoesOn);
 
     private Saving? Saving => Result.Saving;
 
     /// <summary>Whether the run needs no more training. A preempted loop without a plan only looks finished.</summary>
-    private bool IsFinal => Result.Summary.IsFinal && (!_end.Request.IsLeaving || _end.Result!.Id.IsComplete);
+    private bool IsFinal => Result.Summary.IsFinal && (!End.Request.IsLeaving || End.Result!.Id.IsComplete);
 
     private bool HasLingeredLong => _context.Now > _endedAt + _context.Options.Timeout;
 
     /// <summary>The workers that have not accepted this worker's final model. A large cluster's record omits those that have.</summary>
     private IEnumerable<string> Away =>
-        _heartbeats.View.All.Where(entry => entry.Accepted != _end.Result!.Id.Nonce).Select(entry => entry.Name);
+        _heartbeats.View.All.Where(entry => entry.Accepted != End.Result!.Id.Nonce).Select(entry => entry.Name);
 
     /// <summary>Updates the summary in the <see cref="Result"/>, and offers the final model to the relay.</summary>
     public void Summarize(string? endedBy)
@@ -64,7 +91,7 @@ internal sealed class EndedRun
         MembershipSnapshot record = _heartbeats.ViewWithCounts();
         Result.HasFinalModel = record.Self.HoldsModel;
         Result.Summary = _report.Summarize(record, endedBy);
-        _model.Supply.SetResult(_end.Result, IsFinal);
+        Offer.Set(End.Result, IsFinal);
     }
 
     /// <summary>Passes the summary to the launcher and to the log.</summary>
@@ -76,11 +103,12 @@ internal sealed class EndedRun
         _report.Log(summary, isWhole: Saving is null || (Result.Saves && !launcherPrints));
     }
 
-    /// <summary>In the saver of an unchanged program, writes the live weights to the rescue file.</summary>
-    public void KeepLiveModel()
+    /// <summary>Offers the saver's live weights to the relay. In an unchanged program, it also writes the rescue file.</summary>
+    public void KeepFinalModel()
     {
+        Offer.TakeLiveModel();
         if (Saving is { Saves: true, HasStandbys: true, IsSettled: false })
-            Keep(LiveTensor.Staged(_model.Parts.Live.Parameters));
+            NoteRescueFile(_rescue.TrySaveLiveModel());
     }
 
     /// <inheritdoc cref="Saving.Release"/>
@@ -89,17 +117,16 @@ internal sealed class EndedRun
         if (Saving is not { Saves: true } saving)
             return;
 
-        using Snapshot? final = _model.Parts.Replica.LeaseNewest();
         if (trainsAgain)
         {
             // A sweep trains many times, and must not fill the disk with rescue files.
-            _model.Supply.SetResult(null);
+            Offer.Withdraw();
             Result.DeleteRescueFile();
         }
-        else if (Result.RescueFile is null && !saving.IsSettled && final is not null)
+        else if (Result.RescueFile is null && !saving.IsSettled)
         {
-            // A program that has failed in its last evaluation has not come as far as KeepLiveModel.
-            Keep(LiveTensor.Of(final));
+            // A program that has failed in its last evaluation has not come as far as KeepFinalModel.
+            NoteRescueFile(_rescue.TrySaveSharedState());
         }
 
         saving.Release(trainsAgain);
@@ -108,6 +135,7 @@ internal sealed class EndedRun
     /// <summary>Waits while peers or the relay still need this worker. Returns false if <paramref name="limit"/> expires.</summary>
     public async ValueTask<bool> LingerAsync(WaitUntil wait, TimeSpan limit)
     {
+        HasLingered = true;
         long lastBeat = -1;
         while (!MayShutDown())
         {
@@ -134,17 +162,26 @@ internal sealed class EndedRun
         Saving?.End();
     }
 
+    /// <summary>Ends the saving and the reports, because the worker trains again.</summary>
+    public void Supersede()
+    {
+        Close();
+        _context.Options.HeldRank?.Report(null);
+        Offer.Withdraw();
+        _isSuperseded = true;
+    }
+
     private bool MayShutDown()
     {
         if (Saving is null)
             return true;
 
         // A preempted worker waits only briefly for its peers. It stays longer for a relay that it can reach.
-        bool isLeaving = _end.Request.IsLeaving || StopSignal.Cancels(Result.Cancellation);
+        bool isLeaving = End.Request.IsLeaving || StopSignal.Cancels(Result.Cancellation);
         bool isOutOfTime = isLeaving && HasLingeredLong;
         if (Saving.IsNeeded && !isOutOfTime)
             return false;
-        return !_model.Supply.IsAwaited(_worker.Relays?.Saved, givesUp: isOutOfTime && _worker.Relays?.ReachableSince is null);
+        return !Offer.IsAwaited(isOutOfTime);
     }
 
     private Saving NewSaving()
@@ -153,23 +190,23 @@ internal sealed class EndedRun
         uint run = _context.Options.HasToken ? (uint)NameHash.Of(_context.Options.Scope) + _heartbeats.Id.Number : _heartbeats.Id.Value;
         var file = new ResultFile(
             _context.Name, run, HasMetNobody(), MayAnotherModelFollow, pause: () => Block(static () => false, RunEnd.ShortPause));
-        return new Saving(_context, _heartbeats, _end, file, Block);
+        return new Saving(_context, _heartbeats, End, file, Block);
     }
 
     /// <summary>Returns true if peers may have finished and saved the run without this worker's knowledge.</summary>
     private bool HasMetNobody()
     {
         // A relay that keeps the run admits nobody once the model is saved, so that cannot have happened.
-        if (_worker.Relays?.Saved is not null)
+        if (Offer.SavedByRelay is not null)
             return false;
-        bool expectsPeers = _context.Peers.Count > 0 || _worker.Start.Shard.WorldSize > 1;
-        return expectsPeers && _heartbeats.View.All.Count(entry => entry.Heartbeat > 0) == 1;
+        bool expectsPeers = _context.Peers.Count > 0 || _start.Shard.WorldSize > 1;
+        return expectsPeers && !_heartbeats.View.Peers.Any(peer => peer.HasJoined);
     }
 
     /// <summary>Returns true if a peer may still save a model of this run; otherwise, false.</summary>
     private bool MayAnotherModelFollow()
     {
-        if (IsSuperseded || _context.Peers.Count == 0)
+        if (_isSuperseded || _context.Peers.Count == 0)
             return false;
         if (Away.Any() || !Result.Summary.IsFinal)
             return true;
@@ -178,17 +215,16 @@ internal sealed class EndedRun
         return _heartbeats.View.All.Any(entry => entry is { Stage: RunStage.Standby, KnownSaves: 0 });
     }
 
-    private void Keep(IEnumerable<LiveTensor> tensors)
+    private void NoteRescueFile(string? path)
     {
-        var rescue = new RescueCheckpoint(_worker, _model.Parts.Live.Parameters);
-        Result.RescueFile = rescue.TrySaveFinal(tensors) ?? Result.RescueFile;
+        Result.RescueFile = path ?? Result.RescueFile;
         TryTellLauncher();
     }
 
     /// <summary>Tells the launcher how the saving stands, and leaves a marker so that absent workers do not train again.</summary>
     private void Settle()
     {
-        if (IsSuperseded)
+        if (_isSuperseded)
             return;
         TryTellLauncher();
         if (!Result.CompletesRun)
@@ -197,29 +233,29 @@ internal sealed class EndedRun
         // Without a confirmed save, only the launcher learns whether the program succeeds. If there is a relay, the
         // launcher tells it, so a marker would be premature.
         if (_context.Peers.Relay is null || Result.Summary.SavedTo is not null)
-            _worker.Watch.MarkEnded(Away, Saving!.Saver.Worker);
+            _watch.MarkEnded(Away, Saving!.Saver.Worker);
     }
 
     /// <summary>Returns true if a launcher has the summary, and will print it.</summary>
     private bool TryTellLauncher()
     {
         _context.Options.HeldRank?.Report(IsFinal ? Result.Summary : null);
-        return _worker.Start.Launcher?.TryWriteSummary(_heartbeats.Id.Value, _context.Name, Result) is true;
+        return _start.Launcher?.TryWriteSummary(_heartbeats.Id.Value, _context.Name, Result) is true;
     }
 
-    private bool Block(Func<bool> holds, TimeSpan limit) => WatchAsync(_worker.Waiter.Block, holds, limit).AsTask().Result;
+    private bool Block(Func<bool> holds, TimeSpan limit) => WatchAsync(_waiter.Block, holds, limit).AsTask().Result;
 
     /// <summary>Waits for a condition that depends on the record.</summary>
     private async ValueTask<bool> WatchAsync(WaitUntil wait, Func<bool> holds, TimeSpan limit)
     {
-        _heartbeats.Changed += _worker.Waiter.Changed;
+        _heartbeats.Changed += _waiter.Changed;
         try
         {
             return await wait(holds, limit).ConfigureAwait(false);
         }
         finally
         {
-            _heartbeats.Changed -= _worker.Waiter.Changed;
+            _heartbeats.Changed -= _waiter.Changed;
         }
     }
 }

@@ -3,8 +3,11 @@ using Dpwa.FinalMerge;
 using Dpwa.Membership;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
+using Dpwa.Policies;
 using Dpwa.Progress;
+using Dpwa.Replication;
 using Dpwa.Tensors;
+using Dpwa.Training;
 
 namespace Dpwa.Hosting;
 
@@ -13,33 +16,13 @@ namespace Dpwa.Hosting;
 /// <see cref="RunEnd"/> does the merge in the background, on the shared state. When that is over, the worker has an
 /// <see cref="EndedRun"/> until it shuts down or takes another step.
 /// </remarks>
-internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
+internal sealed class MergeCoordinator(
+    WorkerContext context, RunSessions sessions, TrainerTasks tasks, TrainingStart start, MethodSelection methods, Replica replica,
+    LiveModel live, WorkerPolicies policies, StepResults results, TrainingLoop loop, Func<EndRequest, WorkerState.Merging> createMerge,
+    Func<WorkerState.Merging, bool, EndedRun> createEndedRun)
 {
     /// <summary>The size in bytes up to which all workers get the final model by default.</summary>
     private const int SmallModel = 64 * 1024;
-
-    private readonly WorkerContext _context = worker.Endpoint;
-    private readonly Heartbeats _heartbeats = worker.Heartbeats;
-    private readonly LiveModel _live = model.Parts.Live;
-    private EndReport? _report;
-
-    /// <summary>The state after the merge; null while this worker trains or merges.</summary>
-    private EndedRun? _ended;
-
-    /// <summary>The background work of the merge, until the training thread has taken its result; otherwise, null.</summary>
-    private volatile Task? _merge;
-
-    /// <summary>Whether this worker waits for the final model.</summary>
-    public bool IsActive => _merge is { IsCompleted: false };
-
-    /// <summary>Whether this worker's next step starts a new run. It is false if the worker has only left.</summary>
-    public bool HasEndedRun { get; private set; }
-
-    /// <summary>The worker that has the final model if this one has kept its own weights; otherwise, null.</summary>
-    public string? OtherSaver =>
-        _ended?.Result is { HasFinalModel: false, Saving: { Saves: false } saving } ? saving.Saver.Worker : null;
-
-    private RunEnd End => model.End!;
 
     /// <summary>
     /// Replaces the model with the final one of the run. Returns null after <paramref name="limit"/>, and the next call continues. From
@@ -47,24 +30,30 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     /// </summary>
     public async ValueTask<MergeResult?> MergeAsync(EndRequest request, WaitUntil wait, TimeSpan limit)
     {
-        if (_merge is null)
+        start.Record(hasStepped: true);
+        if (sessions.Current.State is not WorkerState.Merging merge)
         {
-            LastModel? last = await FinishMethodAsync(wait, limit).ConfigureAwait(false);
-            if (last is null)
+            sessions.BeginNextIfEnded();
+            if (await FinishMethodAsync(wait, limit).ConfigureAwait(false) is not { } last)
                 return null;
-            bool takesPart = TryBegin(request, last.Value);
-            if (!takesPart)
-                return Conclude(endsRun: true);
+
+            merge = EndTraining(request, last);
+            if (!TakesPart(last))
+                return Conclude(merge, endsRun: true);
+
+            merge = merge with { Work = RunInBackground(merge.End.RunAsync) };
+            sessions.Current.State = merge;
         }
 
         // The worker may have been preempted since the last call.
-        if (request.IsLeaving && !End.Request.IsLeaving)
-            End.Request = End.Request with { IsLeaving = true, Wait = request.Wait };
-        if (!await TryTakeResultAsync(wait, limit).ConfigureAwait(false))
+        RunEnd end = merge.End;
+        if (request.IsLeaving && !end.Request.IsLeaving)
+            end.Members.Request = end.Request with { IsLeaving = true, Wait = request.Wait };
+        if (!await TryTakeResultAsync(merge.Work, wait, limit).ConfigureAwait(false))
             return null;
 
-        bool leavesRunToPeers = End.Request.IsLeaving || End.CutOffFrom.Length > 0;
-        return Conclude(endsRun: End.Result is not null || !leavesRunToPeers);
+        bool leavesRunToPeers = end.Request.IsLeaving || end.CutOffFrom.Length > 0;
+        return Conclude(merge, endsRun: end.Result is not null || !leavesRunToPeers);
     }
 
     /// <summary>
@@ -73,155 +62,114 @@ internal sealed class MergeCoordinator(WorkerParts worker, ModelParts model)
     /// </summary>
     public bool TryTakeFinalModel(TimeSpan limit)
     {
-        if (_ended?.Result is not { HasFinalModel: false, Saving: { Saves: true } or { GoesOn: true } } result)
+        RunSession session = sessions.Current;
+        if (session.State is not WorkerState.Ended { Run.NeedsFinalModel: true } ended)
             return true;
-        if (_merge is null && !result.Saving.HasStandbys)
+
+        if (ended.Download is null && !ended.Run.Result.Saving!.HasStandbys)
         {
-            if (!_live.IsUnchanged())
+            if (!live.IsUnchanged())
                 return true;
-            _context.Log.Visible.CollectsAgain();
+            context.Log.Visible.CollectsAgain();
         }
 
-        _merge ??= RunInBackground(End.ObtainWeightsAsync);
-        if (!TryTakeResultAsync(worker.Waiter.Block, limit).AsTask().Result)
+        Task download = ended.Download ?? RunInBackground(ended.Run.End.ObtainWeightsAsync);
+        session.State = ended with { Download = download };
+        if (!TryTakeResultAsync(download, tasks.Block, limit).AsTask().Result)
             return false;
-        _ended.Summarize(endedBy: null);
+
+        session.State = ended with { Download = null };
+        ended.Run.Summarize(endedBy: null);
         return true;
     }
-
-    /// <summary>Offers the saver's live weights to the relay. In an unchanged program, it also writes the rescue file.</summary>
-    public void KeepFinalModel()
-    {
-        model.Supply.TakeLiveModel();
-        _ended?.KeepLiveModel();
-    }
-
-    /// <inheritdoc cref="Saving.Release"/>
-    public void ReleaseStandbys(bool trainsAgain) => _ended?.ReleaseStandbys(trainsAgain);
-
-    /// <inheritdoc cref="EndedRun.LingerAsync"/>
-    public ValueTask<bool> LingerAsync(WaitUntil wait, TimeSpan limit) =>
-        _ended?.LingerAsync(wait, limit) ?? ValueTask.FromResult(true);
-
-    /// <summary>If the worker trains again after a final merge, starts a new run, or rejoins the one that it left.</summary>
-    public void ResetAfterMerge()
-    {
-        if (!_context.HasFinished)
-            return;
-        Close();
-        _context.Options.HeldRank?.Report(null);
-        model.Parts.LastSaver = OtherSaver;
-        model.Parts.Hashes.Initial = [];
-        model.Supply.SetResult(null);
-        _heartbeats.Liveness.AwaitSilent(false);
-        if (HasEndedRun)
-        {
-            _heartbeats.BeginNextRun();
-            worker.Data.BeginNextRun();
-        }
-        else
-        {
-            End.Apply(EndEvent.Rejoined);
-        }
-
-        worker.Watch.BeginNextRun();
-        _ended?.IsSuperseded = true;
-        _ended = null;
-        _report = null;
-        model.End = null;
-        HasEndedRun = false;
-        _context.HasFinished = false;
-        model.Method.ResumeUpdates();
-    }
-
-    /// <summary>Ends the saving of a worker that shuts down or trains on.</summary>
-    public void Close() => _ended?.Close();
 
     /// <summary>Waits until the method has published the last model. A call with a limit tries once, and may return null.</summary>
     private async ValueTask<LastModel?> FinishMethodAsync(WaitUntil wait, TimeSpan limit)
     {
-        ResetAfterMerge();
         while (true)
         {
-            LastModel? last = model.Method.TryFinish();
+            LastModel? last = methods.Method.TryFinish();
             if (last is not null)
                 return last;
+
             await wait(static () => false, RunEnd.ShortPause).ConfigureAwait(false);
             if (limit != Timeout.InfiniteTimeSpan)
                 return null;
         }
     }
 
-    /// <summary>Ends the training and starts the merge. Returns false if this worker takes no part in that.</summary>
-    private bool TryBegin(EndRequest request, LastModel last)
+    private WorkerState.Merging EndTraining(EndRequest request, LastModel last)
     {
-        bool isNonIid = _heartbeats.Header.Terms.Data == DataKind.Own || model.Parts.Policies.IsNonIid;
-        request = request with
+        bool isNonIid = loop.Plan.Request?.Data == DataKind.Own || policies.IsNonIid;
+        WorkerState.Merging merge = createMerge(request with
         {
             WantsModel = WantsFinalModel(request, isNonIid),
             IsNonIid = isNonIid,
-            Step = model.Parts.Policies.StepTime,
-            Loss = worker.Loop.Progress.RecentLoss,
-        };
-        model.End = model.NewEnd(worker.Watch, request);
-        _context.HasFinished = true;
-        _report = new EndReport(worker, End);
-        worker.Loop.End();
+            Step = policies.StepTime,
+            Loss = loop.Progress.RecentLoss,
+        });
+        sessions.Current.State = merge;
+        loop.End();
         if (last == LastModel.StopsGossiping)
-            model.Method.StopUpdates();
+            methods.Method.StopUpdates();
+        return merge;
+    }
+
+    /// <summary>Returns false if this worker's model is of no use, or the run has already ended without it.</summary>
+    private bool TakesPart(LastModel last)
+    {
+        if (last != LastModel.NotFinite)
+            return sessions.Current.Watch.EndedBy is null;
 
         // The caller is about to save the model, so log instead of throwing.
-        if (last == LastModel.NotFinite)
-            _context.Log.Visible.KeepsOwnModel($"{_live.NotFiniteIn()} contains a NaN or an infinity");
-        else if (worker.Watch.EndedBy is null)
-            _merge = RunInBackground(End.RunAsync);
-        return _merge is not null;
+        context.Log.Visible.KeepsOwnModel($"{live.NotFiniteIn()} contains a NaN or an infinity");
+        return false;
     }
 
     private bool WantsFinalModel(EndRequest request, bool isNonIid)
     {
-        if (_context.Options.FinalModel != FinalModelScope.Auto)
-            return _context.Options.FinalModel == FinalModelScope.All;
+        if (context.Options.FinalModel != FinalModelScope.Auto)
+            return context.Options.FinalModel == FinalModelScope.All;
 
         // A worker normally fetches the model later if it has to save or trains again. But a flat vector cannot be
         // changed after the merge has returned.
-        if (_live.Parameters is FlatVector)
+        if (live.Parameters is FlatVector)
             return true;
-        return request.WantsModel || isNonIid || _context.PayloadBytes <= SmallModel;
+        return request.WantsModel || isNonIid || context.PayloadBytes <= SmallModel;
     }
 
     private Task RunInBackground(Func<Task> work)
     {
-        model.Parts.Replica.BeginMerge();
-        return worker.RunForTrainer(work);
+        replica.BeginMerge();
+        return tasks.Run(work);
     }
 
-    private async ValueTask<bool> TryTakeResultAsync(WaitUntil wait, TimeSpan limit)
+    private async ValueTask<bool> TryTakeResultAsync(Task work, WaitUntil wait, TimeSpan limit)
     {
-        if (!await wait(() => !IsActive || _context.IsClosing, limit).ConfigureAwait(false))
+        if (!await wait(() => work.IsCompleted || context.IsClosing, limit).ConfigureAwait(false))
             return false;
-        _merge = null;
-        model.Method.StopUpdates();
-        if (model.Parts.Replica.HasRemoteUpdates)
-            _live.TakeMergedModel();
+
+        methods.Method.StopUpdates();
+        if (replica.HasRemoteUpdates)
+            live.TakeMergedModel();
         return true;
     }
 
-    private MergeResult Conclude(bool endsRun)
+    private MergeResult Conclude(WorkerState.Merging merge, bool endsRun)
     {
         // Discard the results of earlier exchanges, which the final model supersedes.
-        model.Method.StopUpdates();
-        model.Parts.Results.Take(otherwise: default);
-        HasEndedRun = endsRun;
-        worker.Data.Compare(_heartbeats.View);
-        worker.Loop.Progress.Refresh();
-        if (End.Result is null)
-            End.Apply(EndEvent.GaveUp);
+        methods.Method.StopUpdates();
+        results.Take(otherwise: default);
 
-        string? endedBy = worker.Watch.EndedBy ?? End.Record.Saved?.Worker;
-        _ended = new EndedRun(worker, model, _report!, exitCode: endsRun && endedBy is null ? 1 : 0);
-        _ended.Summarize(endedBy);
-        _ended.Report();
-        return _ended.Result;
+        RunSession session = sessions.Current;
+        session.Data.Compare(merge.End.Members.View.Members);
+        loop.Progress.Refresh();
+        if (merge.End.Result is null)
+            merge.End.Apply(EndEvent.GaveUp);
+
+        EndedRun ended = createEndedRun(merge, endsRun);
+        session.State = new WorkerState.Ended(ended);
+        ended.Report();
+        return ended.Result;
     }
 }

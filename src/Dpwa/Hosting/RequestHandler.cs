@@ -1,5 +1,6 @@
 using Dpwa.Discovery;
 using Dpwa.Membership;
+using Dpwa.Methods;
 using Dpwa.Peers;
 using Dpwa.Ranks;
 using Dpwa.Relays;
@@ -12,6 +13,9 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Hosting;
 
+/// <summary>The parts of a worker that answer requests about its model.</summary>
+internal sealed record ServedModel(ParameterLayout Layout, MethodSelection Methods, SnapshotServer Server, ModelSupply Supply);
+
 /// <summary>Passes the messages of peers and tools to the parts of a worker. It never waits for training, nor training for it.</summary>
 /// <remarks>
 /// The endpoint calls this class as messages arrive. A request first passes <see cref="RefusalFor"/>, whose checks grow
@@ -20,22 +24,22 @@ namespace Dpwa.Hosting;
 /// </remarks>
 internal sealed class RequestHandler(
     RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaHistory history, AddressGossip? addresses,
-    RejectionWatch rejections) : IEndpointOwner
+    RejectionWatch rejections, RunSessions sessions) : IEndpointOwner
 {
     private static readonly ulong Operator = NameHash.Of(WorkerAddress.Operator);
 
     private readonly Admission? _admission = addresses is null || endpoint.Options.ClusterKey is null ? null : new(endpoint)
     {
-        Running = () => heartbeats.View.Live.Where(peer => peer.Heartbeat > 0).Select(peer => peer.Name).Append(endpoint.Name),
+        Running = () => heartbeats.View.Alive.Select(peer => peer.Name).Append(endpoint.Name),
     };
 
-    private volatile ModelParts? _model;
+    private volatile ServedModel? _model;
     private StatusForwarding? _forwarding;
 
     public PeerRelay PeerRelay { get; } = new(endpoint);
 
     /// <summary>The parts that need the layout of the model; null until it is known.</summary>
-    public ModelParts? Model { get => _model; set => _model = value; }
+    public ServedModel? Model { get => _model; set => _model = value; }
 
     /// <summary>Returns the body of the answer to a status request; null to refuse those.</summary>
     public Func<StatusRequest, byte[]>? Status { get; set; }
@@ -61,7 +65,7 @@ internal sealed class RequestHandler(
         var header = RunHeader.Of(link);
         peer.Reached(header.Step, endpoint.Now);
         rejections.Heard(peer, header);
-        if (_model is { Running: null } && heartbeats.Header.TrainsLike(header))
+        if (_model is { Methods.Running: null } && heartbeats.Header.TrainsLike(header))
             heartbeats.Identity.CountVote(header.Method);
         if (link.Message.Type is not (MessageType.ExperimentRequest or MessageType.Experiment))
             heartbeats.Experiments.Heard(peer, header);
@@ -72,7 +76,7 @@ internal sealed class RequestHandler(
     {
         if (reason == RefusalReason.OtherExperiment)
             return heartbeats.Experiments.Explain(link.Peer, RunHeader.Of(link));
-        if (reason == RefusalReason.OtherMethod && _model?.Running is { } method)
+        if (reason == RefusalReason.OtherMethod && _model?.Methods.Running is { } method)
             return MethodMismatch.Explain(link, method.Name);
         return heartbeats.Header.Explain(RunHeader.Of(link), link.PeerName);
     }
@@ -83,18 +87,20 @@ internal sealed class RequestHandler(
     /// <inheritdoc/>
     public ValueTask AnswerAsync(Link link)
     {
-        ModelParts? model = _model;
+        ServedModel? model = _model;
         if (RefusalFor(link, model) is { } reason)
             return link.RefuseAsync(reason);
 
         return link.Message.Type switch
         {
-            MessageType.Offer or MessageType.StreamRequest => model!.Running?.AnswerAsync(link) ?? link.RefuseAsync(RefusalReason.Busy),
-            MessageType.Fetch => model!.Parts.Server.AnswerAsync(link, FetchRequest.Read(link)),
+            MessageType.Offer or MessageType.StreamRequest =>
+                model!.Methods.Running?.AnswerAsync(link) ?? link.RefuseAsync(RefusalReason.Busy),
+            MessageType.Fetch => model!.Server.AnswerAsync(link, FetchRequest.Read(link)),
             MessageType.MapRequest => MemorySharing.AnswerAsync(endpoint, link),
             MessageType.CircuitRequest or MessageType.CallBackRequest => PeerRelay.AnswerAsync(link),
-            MessageType.ProfileRequest or MessageType.BlocksRequest when model!.End is { } end => end.Own.AnswerAsync(link),
-            MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Parts.Replica.Layout.Encode()),
+            MessageType.ProfileRequest or MessageType.BlocksRequest when sessions.Current.State.RunEnd is { } end =>
+                end.Own.AnswerAsync(link),
+            MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Layout.Encode()),
             MessageType.ManifestRequest => AnswerManifestAsync(link, model!),
             MessageType.ExperimentRequest => heartbeats.Experiments.AnswerAsync(link),
             MessageType.Ping => AnswerPingAsync(link, model),
@@ -107,7 +113,7 @@ internal sealed class RequestHandler(
     }
 
     /// <summary>Returns the reason to refuse the request on a link, or null.</summary>
-    private RefusalReason? RefusalFor(Link link, ModelParts? model)
+    private RefusalReason? RefusalFor(Link link, ServedModel? model)
     {
         MessageType type = link.Message.Type;
         bool isPeer = endpoint.Peers.Find(link.Peer) is not null;
@@ -130,7 +136,7 @@ internal sealed class RequestHandler(
         bool isComparable = link.Worker is not null && heartbeats.Experiments.Own is not null;
         if (heartbeats.Receiver.Admit(link) is { } otherRun)
             return otherRun;
-        if (RunHeader.Of(link).Fingerprint != model.Parts.Replica.Layout.Fingerprint)
+        if (RunHeader.Of(link).Fingerprint != model.Layout.Fingerprint)
             return RefusalReason.OtherModel;
 
         // If workers find each other at run time, an unknown sender soon becomes a peer.
@@ -141,7 +147,7 @@ internal sealed class RequestHandler(
         return null;
     }
 
-    private static ValueTask AnswerManifestAsync(Link link, ModelParts model)
+    private static ValueTask AnswerManifestAsync(Link link, ServedModel model)
     {
         Manifest manifest = model.Supply.Describe();
         bool hasModel = manifest.Offer.Run > 0;
@@ -150,10 +156,10 @@ internal sealed class RequestHandler(
         return manifest.SendAsync(link);
     }
 
-    private ValueTask AnswerPingAsync(Link link, ModelParts? model)
+    private ValueTask AnswerPingAsync(Link link, ServedModel? model)
     {
         if (Ping.Read(link).EndsDownload)
-            model?.Parts.Server.Pinned.Release(link.Peer);
+            model?.Server.Pinned.Release(link.Peer);
         return link.AnswerAsync(new Pong(history.Info));
     }
 

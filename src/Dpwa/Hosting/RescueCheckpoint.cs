@@ -1,4 +1,7 @@
 using Dpwa.Checkpoints;
+using Dpwa.Execution;
+using Dpwa.Join;
+using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Replication;
 using Dpwa.Storage;
@@ -15,9 +18,10 @@ namespace Dpwa.Hosting;
 /// weights, in case the program fails before it saves them. A file that cannot be written or read is reported, but causes
 /// no exception of its own.
 /// </remarks>
-internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
+internal sealed class RescueCheckpoint(
+    WorkerContext context, Heartbeats heartbeats, Replica replica, RunEntry entry, WorkerStart start, IParameterSet model)
 {
-    private readonly DpwaOptions _options = worker.Endpoint.Options;
+    private readonly DpwaOptions _options = context.Options;
 
     /// <summary>The path; null if the worker has no folder. A later run of the same program has a file of its own.</summary>
     private string? File
@@ -25,16 +29,16 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
         get
         {
             string cluster = _options.HasToken ? _options.Scope : "dpwa";
-            string name = Uri.EscapeDataString(worker.Endpoint.Name);
-            string number = worker.Heartbeats.Id.Number > 1 ? $"-{worker.Heartbeats.Id.Number}" : "";
-            return worker.Start.RescueFolder is { } folder ? Path.Combine(folder, $"{cluster}-{name}{number}.safetensors") : null;
+            string name = Uri.EscapeDataString(context.Name);
+            string number = heartbeats.Id.Number > 1 ? $"-{heartbeats.Id.Number}" : "";
+            return start.RescueFolder is { } folder ? Path.Combine(folder, $"{cluster}-{name}{number}.safetensors") : null;
         }
     }
 
     /// <summary>Saves the model and its ledger, and returns the error for the program.</summary>
     public DpwaCutOffException Save(string[] peers)
     {
-        worker.Start.Launcher?.Mark(worker.Endpoint.Name, WorkerMark.CannotJoin);
+        start.Launcher?.Mark(context.Name, WorkerMark.CannotJoin);
         string remedy = _options.HasToken
             ? "Bring that machine back, and run the same command again. To finish with this worker's model alone, add --wait 0."
             : "Restore the connection, and resume from that file. To let cut-off workers finish alone, set 'outage_timeout_ms: 0'.";
@@ -42,23 +46,14 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             + $"the relay or the worker that connected them does not respond. {TrySave()} {remedy}");
     }
 
-    /// <summary>Saves the final model until the program has. Returns the path, or null if nothing was written.</summary>
-    public string? TrySaveFinal(IEnumerable<LiveTensor> tensors)
+    /// <summary>Saves the live weights until the program has. Returns the path, or null if nothing was written.</summary>
+    public string? TrySaveLiveModel() => TrySaveFinal(LiveTensor.Staged(model));
+
+    /// <summary>Like <see cref="TrySaveLiveModel"/>, but saves the result of the merge, whatever the program has done since.</summary>
+    public string? TrySaveSharedState()
     {
-        if (File is null)
-            return null;
-        try
-        {
-            string path = Path.GetFullPath(Path.ChangeExtension(File, ".final.safetensors"));
-            CheckpointFile.Write(path, tensors, [], mode: DurableFile.OwnerOnly);
-            worker.Endpoint.Log.Visible.KeepsRescueFile(path);
-            return path;
-        }
-        catch (DpwaCheckpointException e)
-        {
-            worker.Endpoint.Log.Visible.NoRescueFile(e.Message);
-            return null;
-        }
+        using Snapshot? final = replica.LeaseNewest();
+        return final is null ? null : TrySaveFinal(LiveTensor.Of(final));
     }
 
     /// <summary>Continues from the checkpoint of this run, if there is one. Call it before the first step.</summary>
@@ -73,13 +68,31 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             model.Load();
             file.Load([.. LiveTensor.Of(model)]);
             model.Store();
-            RunCheckpoint.Import(state, worker.History, worker.Entry);
-            worker.Heartbeats.History.AwaitRestored();
-            worker.Endpoint.Log.Visible.ResumesAfterCutOff(Path.GetFullPath(File));
+            RunCheckpoint.Import(state, replica.History, entry);
+            heartbeats.History.AwaitRestored();
+            context.Log.Visible.ResumesAfterCutOff(Path.GetFullPath(File));
         }
         catch (DpwaCheckpointException e)
         {
-            worker.Endpoint.Log.Visible.CannotResumeAfterCutOff(e.Message);
+            context.Log.Visible.CannotResumeAfterCutOff(e.Message);
+        }
+    }
+
+    private string? TrySaveFinal(IEnumerable<LiveTensor> tensors)
+    {
+        if (File is null)
+            return null;
+        try
+        {
+            string path = Path.GetFullPath(Path.ChangeExtension(File, ".final.safetensors"));
+            CheckpointFile.Write(path, tensors, [], mode: DurableFile.OwnerOnly);
+            context.Log.Visible.KeepsRescueFile(path);
+            return path;
+        }
+        catch (DpwaCheckpointException e)
+        {
+            context.Log.Visible.NoRescueFile(e.Message);
+            return null;
         }
     }
 
@@ -89,7 +102,7 @@ internal sealed class RescueCheckpoint(WorkerParts worker, IParameterSet model)
             return "Its model was not saved.";
         try
         {
-            CheckpointState state = RunCheckpoint.Capture(worker.History, worker.Entry).Value;
+            CheckpointState state = RunCheckpoint.Capture(replica.History, entry).Value;
             CheckpointFile.Write(path, LiveTensor.Staged(model), WorkerMetadata.Of(state), mode: DurableFile.OwnerOnly);
             return $"Its model is saved in {Path.GetFullPath(path)}.";
         }

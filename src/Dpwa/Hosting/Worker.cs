@@ -41,7 +41,6 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     private readonly CallGuard _guard;
     private readonly WaitUntil _block;
     private bool _hasAskedForModel;
-    private bool _hasLingered;
     private long? _waitingSince;
 
     /// <summary>Starts to listen for peers. The optional arguments replace the threads, runs and rank of this process.</summary>
@@ -84,6 +83,9 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
     public RunEntry Entry => Parts.Entry;
 
+    /// <inheritdoc cref="RunSession.Ended"/>
+    public EndedRun? Ended => Session.Ended;
+
     /// <summary>The log for important messages.</summary>
     public ILogger Log => Runtime.Log.Visible;
 
@@ -91,11 +93,11 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public bool NeedsModel => Options.Bootstrap != BootstrapSource.None && (!_hasAskedForModel || FollowsSaver);
 
     /// <summary>Whether the next step begins another run, and only a peer has the final model of the last one.</summary>
-    private bool FollowsSaver => (Runtime.Steps?.Merge.OtherSaver ?? Parts.Model?.Parts.LastSaver) is not null;
+    private bool FollowsSaver => (Ended?.OtherSaver ?? Session.LastSaver) is not null;
+
+    private RunSession Session => Parts.Sessions.Current;
 
     private TimeProvider Time => Runtime.Waiter.Time;
-
-    private RescueCheckpoint Rescue => new(Parts, Parts.Model!.Parts.Live.Parameters);
 
     /// <summary>Sets the live model, once.</summary>
     public void Bind(IParameterSet model)
@@ -131,14 +133,14 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     }
 
     /// <summary>Changes the hashes of this worker's data that the peers compare; see <see cref="DataCheck"/>.</summary>
-    public void DescribeData(Func<DataHashes, DataHashes> change) => Parts.Data.Describe(change(Parts.Data.Own));
+    public void DescribeData(Func<DataHashes, DataHashes> change) => Session.Data.Describe(change(Session.Data.Own));
 
     /// <summary>Declares the plan of a loop. After a final merge, that begins a new run.</summary>
     public void BeginPlan(PlanRequest request)
     {
         using CallGuard.Scope call = _guard.Enter();
         LeaveEndedRun();
-        Runtime.Steps?.Merge.ResetAfterMerge();
+        Parts.Sessions.BeginNextIfEnded();
         Loop.Begin(request);
         Parts.Rejections.Begin();
         if (request.StepsDone > 0)
@@ -148,14 +150,14 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         }
     }
 
-    /// <inheritdoc cref="StepCoordinator.FindRunAsync"/>
+    /// <inheritdoc cref="JoinCoordinator.FindRunAsync"/>
     public bool? FindRun(TimeSpan limit)
     {
         using CallGuard.Scope call = _guard.Enter();
         if (!NeedsModel)
             return false;
         WaitForDiscovery(Options.Timeout, Options.Timeout);
-        return ResultOf(Steps.FindRunAsync(_block, limit));
+        return ResultOf(Steps.Join.FindRunAsync(_block, limit));
     }
 
     /// <summary>Tells the peers and the relay about the checkpoints, for the next main process.</summary>
@@ -180,7 +182,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         BootstrapResult? result = null;
         bool knowsPeers = WaitForDiscovery(longest - Time.GetElapsedTime(start), limit);
         if (knowsPeers)
-            result = ResultOf(Steps.JoinAsync(longest, isOptional, _block, limit));
+            result = ResultOf(Steps.Join.JoinAsync(longest, isOptional, _block, limit));
         if (result is not { } joined)
         {
             _guard.Unfinished = Joining;
@@ -219,7 +221,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         ThrowIfRejected();
         Parts.Rejections.Enter();
         Parts.Watch.Begin();
-        return Loop.Continues();
+        return Loop.Continues(Session.Watch);
     }
 
     /// <summary>Starts a step. Before the first, a late joiner copies a peer's model.</summary>
@@ -282,12 +284,11 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
         // Without a plan, Dpwa cannot tell whether the workers share their data, so each one gets the final model.
         var request = new EndRequest(longest, isLeaving) { WantsModel = Loop.Plan.Request is null };
-        MergeResult? result = ResultOf(Steps.MergeAsync(request, _block, limit));
+        MergeResult? result = ResultOf(Steps.Merge.MergeAsync(request, _block, limit));
         _guard.Unfinished = result is null ? Merging : null;
-        if (result is not null && Parts.Model!.End!.CutOffFrom is [_, ..] peers)
-            throw Rescue.Save(peers);
+        if (result is not null && Ended!.End.CutOffFrom is [_, ..] peers)
+            throw Steps.Rescue.Save(peers);
         result?.TakeFinalModel = () => TryTakeFinalModel(Timeout.InfiniteTimeSpan);
-        _hasLingered = false;
         return result;
     }
 
@@ -300,15 +301,9 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         return isDone;
     }
 
-    /// <inheritdoc cref="MergeCoordinator.LingerAsync"/>
+    /// <inheritdoc cref="EndedRun.LingerAsync"/>
     /// <remarks>Closing the worker does this too, unless the caller has tried it and given up.</remarks>
-    public bool TryLinger(TimeSpan limit)
-    {
-        _hasLingered = true;
-        if (!Parts.Endpoint.HasFinished)
-            return true;
-        return ResultOf(Steps.Merge.LingerAsync(_block, limit));
-    }
+    public bool TryLinger(TimeSpan limit) => Ended is not { } ended || ResultOf(ended.LingerAsync(_block, limit));
 
     /// <summary>Tells the peers that this worker shuts down, and ends its connections.</summary>
     public ValueTask DisposeAsync() => CloseAsync(Runtime.Waiter.WaitAsync, static task => task);
@@ -349,7 +344,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         }
 
         if (!_hasAskedForModel)
-            Rescue.Restore();
+            Steps.Rescue.Restore();
     }
 
     private DiscoveryWatch WatchPeers(DiscoveryOptions discovery) => new(
@@ -375,8 +370,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     /// <summary>Waits for the peers that need the last run's final model. Training never waits for the relay.</summary>
     private void LeaveEndedRun()
     {
-        if (Parts.Endpoint.HasFinished)
-            Parts.Model!.Supply.SetResult(null);
+        Ended?.Offer.Withdraw();
         TryLinger(Timeout.InfiniteTimeSpan);
     }
 
@@ -394,7 +388,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (reason.Kind != FailureKind.OtherModel)
             return Refused(reason.Sentence);
 
-        Task<Failure> details = Parts.RunForTrainer(() => Parts.Model!.Parts.Contacts.ExplainAsync(peer, reason).AsTask(), reason);
+        Task<Failure> details = Parts.Tasks.Run(() => Parts.Model!.Parts.Contacts.ExplainAsync(peer, reason).AsTask(), reason);
         bool hasDetails = ResultOf(_block(() => details.IsCompleted, Options.Timeout));
         if (hasDetails)
             reason = details.Result;
@@ -439,13 +433,14 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     {
         if (!_guard.TryBeginClose())
             return;
-        if (!_hasLingered && Parts.Endpoint.HasFinished)
-            await Steps.Merge.LingerAsync(wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
+        if (Ended is { HasLingered: false } ended)
+            await ended.LingerAsync(wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
         if (_discovery is not null)
             await finish(_discovery.DisposeAsync()).ConfigureAwait(false);
         RunFile?.Dispose();
-        if (Runtime.Steps is { } steps && (steps.HasTrained || steps.Merge.HasEndedRun))
-            _series.Closed(Options, _self, Parts.Heartbeats.Id, steps.Merge.HasEndedRun, steps.Merge.OtherSaver);
+        bool hasEndedRun = Ended is { EndsRun: true };
+        if (hasEndedRun || Runtime.Steps is { HasTrained: true })
+            _series.Closed(Options, _self, Parts.Heartbeats.Id, hasEndedRun, Ended?.OtherSaver);
         await Runtime.CloseAsync(wait, finish).ConfigureAwait(false);
         _guard.EndClose();
     }

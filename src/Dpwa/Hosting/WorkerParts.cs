@@ -32,18 +32,18 @@ internal sealed class WorkerParts
             isStarting: peer => start.Launcher?.HasMark(peer, WorkerMark.Preparing) is true);
         Heartbeats.History.Backdate(start.Uptime);
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
-        Data = new(endpoint, Heartbeats, History);
-        Watch = new(endpoint, Heartbeats, Data, start.Store);
-        Entry = new(endpoint, transport: endpoint, Heartbeats, History, Data);
+        Sessions = new(endpoint, Heartbeats, History, start.Store);
+        Tasks = new(endpoint, waiter);
+        Entry = new(endpoint, transport: endpoint, Heartbeats, History, () => Sessions.Current.Data);
         Rejections = new(endpoint, transport: endpoint, Heartbeats, History);
-        Loop = new(endpoint, Heartbeats, History, Watch, start.Shard);
+        Loop = new(endpoint, Heartbeats, History, start.Shard);
         if (endpoint.Options.HasToken)
         {
             Relays = new(endpoint, Addresses!, Heartbeats, () => Model?.Supply.Offer ?? default);
             endpoint.Dialer.Relays = Relays;
         }
 
-        _handler = new(endpoint, Heartbeats, History, Addresses, Rejections);
+        _handler = new(endpoint, Heartbeats, History, Addresses, Rejections, Sessions);
         endpoint.Owner = _handler;
         endpoint.Dialer.ThroughPeerRelay = _handler.PeerRelay.TryConnectAsync;
     }
@@ -65,18 +65,21 @@ internal sealed class WorkerParts
     /// <summary>The addresses of the token; null without one.</summary>
     public RendezvousSessions? Relays { get; }
 
-    public DataCheck Data { get; }
+    public RunSessions Sessions { get; }
+
+    public TrainerTasks Tasks { get; }
 
     public RunEntry Entry { get; }
 
-    public RunWatch Watch { get; }
+    /// <summary>The watch of the current session.</summary>
+    public RunWatch Watch => Sessions.Current.Watch;
 
     public RejectionWatch Rejections { get; }
 
     public TrainingLoop Loop { get; }
 
     /// <summary>The parts that need the layout of the model; null until it is known.</summary>
-    public ModelParts? Model => _handler.Model;
+    public ModelParts? Model { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>The layout of the model; null until it is known.</summary>
     public ParameterLayout? Layout => Model?.Parts.Replica.Layout;
@@ -105,47 +108,22 @@ internal sealed class WorkerParts
         var parts = new MethodParts(Endpoint, transport: Endpoint, Heartbeats, History, model, memory, Start.IsRejoining)
         {
             Entry = Entry,
-            RelayHasModel = () => Relays?.Saved is { Run: > 0 } || Endpoint.Options.HeldRank is { RelayHasModel: true }
-                || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true,
             PlannedSteps = () => Loop.Plan.Request?.StepsOfAll(Endpoint.Peers.WorkerCount),
             Beta1Phase = () => Loop.Scaling.Beta1Phase,
             ExchangeEnded = Waiter.Changed,
             CreateStreams = owner => new StreamMesh(Endpoint, owner),
         };
-        var modelParts = new ModelParts(parts);
-        _handler.Model = modelParts;
+        var modelParts = new ModelParts(parts, Sessions);
+        Model = modelParts;
+        _handler.Model = new ServedModel(model.Layout, modelParts.Methods, parts.Server, modelParts.Supply);
         return modelParts;
     }
 
-    /// <summary>
-    /// Starts work that the training thread waits for. After an internal error, the result is <paramref name="fallback"/>.
-    /// </summary>
-    public Task<T> RunForTrainer<T>(Func<Task<T>> work, T fallback)
-    {
-        var done = new TaskCompletionSource<T>();
-        Endpoint.RunInBackground(async () =>
-        {
-            try
-            {
-                done.SetResult(await work().ConfigureAwait(false));
-            }
-            finally
-            {
-                done.TrySetResult(fallback);
-                Waiter.Changed();
-            }
-        });
-        return done.Task;
-    }
-
-    /// <summary>Starts work without a result that the training thread waits for.</summary>
-    public Task RunForTrainer(Func<Task> work) => RunForTrainer(
-        async () =>
-        {
-            await work().ConfigureAwait(false);
-            return true;
-        },
-        fallback: false);
+    /// <summary>Returns true if a relay is known to keep a model of this run; otherwise, false.</summary>
+    public bool RelayHasModel() =>
+        Relays?.Saved is { Run: > 0 }
+        || Endpoint.Options.HeldRank is { RelayHasModel: true }
+        || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true;
 
     /// <summary>Shuts down, and ends what is still in progress.</summary>
     public void Close()

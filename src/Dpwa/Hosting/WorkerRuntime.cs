@@ -73,20 +73,12 @@ internal sealed class WorkerRuntime
     {
         get
         {
-            HashSet<string> live = [.. Parts.Heartbeats.View.Live.Where(peer => peer.Heartbeat > 0).Select(peer => peer.Name)];
+            HashSet<string> live = [.. Parts.Heartbeats.View.Alive.Select(peer => peer.Name)];
             return [.. _endpoint.Peers.Statuses(_endpoint.Now).Select(peer => peer with { IsAlive = live.Contains(peer.Name) })];
         }
     }
 
-    private WorkerPhase Phase
-    {
-        get
-        {
-            if (_endpoint.HasFinished)
-                return Steps!.Merge.IsActive ? WorkerPhase.Merging : WorkerPhase.Merged;
-            return Steps is { HasTrained: true } ? WorkerPhase.Training : WorkerPhase.Starting;
-        }
-    }
+    private WorkerPhase Phase => Parts.Sessions.Current.State.Phase;
 
     /// <summary>Whether the worker has made a step, or has taken a clock from a peer or a checkpoint.</summary>
     public bool HasBegun => Parts.History.Step != 0 || Clock != 0;
@@ -106,7 +98,7 @@ internal sealed class WorkerRuntime
     public void Bind(IParameterSet parameters)
     {
         Parts.Bind(parameters, ShareMemory(parameters.Layout));
-        Steps = new(Parts);
+        Steps = new TrainerWiring(Parts).CreateSteps();
     }
 
     /// <summary>
@@ -166,7 +158,7 @@ internal sealed class WorkerRuntime
             RunLoss = Parts.Loop.Progress.RecentLoss,
             Samples = Parts.Loop.Progress.Samples is null ? null : Parts.Loop.Batches.OwnSamples,
             RunSamples = Parts.Loop.Progress.Samples,
-            IsMain = Parts.Watch.Role.IsMain,
+            IsMain = Parts.Sessions.Role.IsMain,
         };
         return StepHistory.Complete(status, after);
     }
@@ -174,7 +166,7 @@ internal sealed class WorkerRuntime
     /// <summary>Tells the peers that the worker shuts down, and ends its connections.</summary>
     public async ValueTask CloseAsync(WaitUntil wait, WaitForTask finish)
     {
-        Steps?.Merge.Close();
+        Parts.Sessions.Current.Ended?.Close();
         byte[] record = Parts.Heartbeats.Close();
         _observed.Dispose();
         Parts.Model?.Running?.Close();

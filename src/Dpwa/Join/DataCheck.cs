@@ -51,15 +51,6 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
         }
     }
 
-    /// <summary>Forgets the data of the last run.</summary>
-    public void BeginNextRun()
-    {
-        Own = default;
-        _isAdmitted = false;
-        lock (_lock)
-            _datasets = [];
-    }
-
     /// <summary>Returns true if this worker's data differ from those of a run, and no worker of that run has had them.</summary>
     public bool IsNewTo(RunDescription run) => !run.Datasets.Contains(Own.Content) && ContradictsAny(Own.Content, run.Datasets);
 
@@ -120,7 +111,7 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
     }
 
     private static DataHashes[] HashesOfTrainers(MembershipSnapshot record) =>
-        [.. record.All.Where(worker => worker is { Heartbeat: > 0, Steps: > 0 }).Select(worker => worker.Data)];
+        [.. record.All.Where(worker => worker.HasJoined && worker.Steps > 0).Select(worker => worker.Data)];
 
     /// <summary>Returns true if a hash contradicts any of the others. It avoids LINQ, which would allocate during training.</summary>
     private static bool ContradictsAny(StableHash dataset, StableHash[] others)

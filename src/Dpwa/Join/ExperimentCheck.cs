@@ -12,7 +12,7 @@ namespace Dpwa.Join;
 /// frozen weights. A join first calls <see cref="RefusalBy"/>, and then <see cref="Accept"/> if there is no refusal.
 /// From <see cref="Declare"/> on, <see cref="PeerExperiments"/> makes the same comparison with each live peer.
 /// </remarks>
-internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbeats, DataCheck data)
+internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbeats, Func<DataCheck> currentData)
 {
     public const string StartAnew = "To start anew, choose another name with 'dpwa run --run NAME'";
 
@@ -88,7 +88,7 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
             return null;
         if (ConflictsWith(run))
             return Refusal("that run", DifferencesFrom(run.Run.Fingerprints), context.Options.HasToken);
-        if (!context.Options.HasToken || !data.IsNewTo(run.Run))
+        if (!context.Options.HasToken || !currentData().IsNewTo(run.Run))
             return null;
 
         const string difference = "it differs from that run in its data or their order";

@@ -57,7 +57,11 @@ internal sealed class JoinCopier(
     public async ValueTask<JoinOutcome> CopyAsync(PeerRecord peer, Manifest? orphan = null)
     {
         ModelInfo own = history.Info;
-        var request = new DownloadRequest("to join the run", FetchPurpose.Copy) { Arrived = (_, _, _) => RestartTimeout() };
+        var request = new DownloadRequest("to join the run", FetchPurpose.Copy)
+        {
+            IsUnconditional = Saver is not null,
+            Arrived = (_, _, _) => RestartTimeout(),
+        };
         Response<ModelInfo> copied = await copy(peer, request).ConfigureAwait(false);
         if (!copied.IsSuccess)
             return new JoinOutcome.Failed(copied.Failure);

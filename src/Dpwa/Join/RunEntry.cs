@@ -14,7 +14,8 @@ namespace Dpwa.Join;
 /// <see cref="Publish"/>, and collects what has arrived with <see cref="Take"/>. A background fetch may deliver text at
 /// any time, so it is handed over atomically.
 /// </remarks>
-internal sealed class RunEntry(WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaHistory history, DataCheck data)
+internal sealed class RunEntry(
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaHistory history, Func<DataCheck> currentData)
 {
     /// <summary>The maximum length of a <see cref="ProgramPart"/>.</summary>
     private const int MaxPartLength = 1 << 20;
@@ -25,7 +26,7 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
     /// <summary>The text that the program has yet to take, with the same indices.</summary>
     private readonly string?[] _receivedParts = [null, null];
 
-    public ExperimentCheck Experiment { get; } = new(context, heartbeats, data);
+    public ExperimentCheck Experiment { get; } = new(context, heartbeats, currentData);
 
     public RollbackCheck Rollback { get; } = new(context);
 
@@ -54,7 +55,7 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
 
         // A training that begins from the checkpoint of a final model is a new run, which may well have other data.
         if (!isForCheckpoint || run.Header.Run.Precedence != RunPrecedence.Ended)
-            run = run with { Datasets = data.Datasets };
+            run = run with { Datasets = currentData().Datasets };
         if (isForCheckpoint)
             return run with { Header = run.Header.Run.IsResumable ? run.Header : default };
         return run with
@@ -74,7 +75,7 @@ internal sealed class RunEntry(WorkerContext context, ITransport transport, Hear
         heartbeats.History.Restore(run.Record);
         heartbeats.Identity.CountVote(run.Header.Method.Saved);
         foreach (StableHash dataset in run.Datasets)
-            data.Remember(dataset);
+            currentData().Remember(dataset);
 
         Receive(ProgramPart.History, run.History);
         if (hasWeights)

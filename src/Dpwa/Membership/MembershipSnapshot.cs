@@ -1,31 +1,37 @@
 namespace Dpwa.Membership;
 
-/// <summary>
-/// An immutable view of the <see cref="MembershipTable"/>, with the peers split into live and gone by the failure detector.
-/// </summary>
-/// <param name="Self">This worker's entry.</param>
-/// <param name="Live">The peers that are alive and have not left. At the end of a run, it includes the <see cref="Silent"/> ones.</param>
-/// <param name="Gone">The other peers.</param>
-/// <param name="Stop">The explicit end of the run, if there is one.</param>
-/// <param name="Saved">The best final model that is known to be saved, or null.</param>
-internal sealed record MembershipSnapshot(WorkerEntry Self, WorkerEntry[] Live, WorkerEntry[] Gone, StopRequest? Stop, SavedResult? Saved)
+/// <summary>An immutable copy of the <see cref="MembershipTable"/>, in which each entry has its <see cref="MemberStatus"/>.</summary>
+/// <param name="self">This worker's entry.</param>
+/// <param name="peers">The entries of all other workers.</param>
+/// <remarks>The training thread reads the properties in each step, so they use no LINQ, which would allocate.</remarks>
+internal sealed class MembershipSnapshot(WorkerEntry self, WorkerEntry[] peers)
 {
-    /// <summary>The peers that have timed out without exiting, and may be back within the outage timeout.</summary>
-    public WorkerEntry[] Silent { get; init; } = [];
+    public WorkerEntry Self => self;
 
-    /// <summary>The peers that have timed out, and to which this worker has no route. They may well be running.</summary>
-    public WorkerEntry[] CutOff { get; init; } = [];
+    public WorkerEntry[] Peers => peers;
 
-    /// <summary>The peers that count as dead only because they have stayed silent.</summary>
-    public WorkerEntry[] Lost { get; init; } = [];
+    /// <summary>The peers that are <see cref="MemberStatus.Alive"/> or <see cref="MemberStatus.Expected"/>.</summary>
+    public WorkerEntry[] Live { get; } = Array.FindAll(peers, static peer => peer.IsLive);
+
+    /// <summary>The peers with any other status.</summary>
+    public WorkerEntry[] Gone { get; } = Array.FindAll(peers, static peer => !peer.IsLive);
+
+    /// <summary>The peers that are not heard while this worker has no route to them. They may well be running.</summary>
+    public WorkerEntry[] WithoutRoute { get; init; } = [];
+
+    /// <summary>The explicit end of the run, if there is one.</summary>
+    public StopRequest? Stop { get; init; }
+
+    /// <summary>The best final model that is known to be saved, or null.</summary>
+    public SavedResult? Saved { get; init; }
 
     public MainState? MainState { get; init; }
 
-    /// <summary>The entries of all workers.</summary>
+    /// <summary>The entries of all workers: this one, the live peers, and then the others.</summary>
     public IEnumerable<WorkerEntry> All => Live.Concat(Gone).Prepend(Self);
 
-    /// <summary>Whether any live peer has sent a heartbeat. At the start, expected peers are only assumed to be alive.</summary>
-    public bool HasLivePeer => Array.Exists(Live, static peer => peer.Heartbeat > 0);
+    /// <summary>The peers whose heartbeats arrive.</summary>
+    public IEnumerable<WorkerEntry> Alive => Live.Where(static peer => peer.Status == MemberStatus.Alive);
 
     /// <summary>
     /// This worker's size divided by the mean size of all workers seen so far; see
@@ -37,15 +43,12 @@ internal sealed record MembershipSnapshot(WorkerEntry Self, WorkerEntry[] Live, 
         {
             long ranks = Self.Ranks;
             int workers = 1;
-            foreach (WorkerEntry[] peers in (ReadOnlySpan<WorkerEntry[]>)[Live, Gone])
+            foreach (WorkerEntry peer in peers)
             {
-                foreach (WorkerEntry peer in peers)
+                if (peer.IsHeardOf)
                 {
-                    if (peer.IsHeardOf)
-                    {
-                        ranks += peer.Ranks;
-                        workers++;
-                    }
+                    ranks += peer.Ranks;
+                    workers++;
                 }
             }
 
@@ -61,7 +64,7 @@ internal sealed record MembershipSnapshot(WorkerEntry Self, WorkerEntry[] Live, 
             int count = 1;
             foreach (WorkerEntry peer in Live)
             {
-                if (peer is { Heartbeat: > 0, Steps: > 0, Stage: RunStage.Training })
+                if (peer.IsTraining)
                     count++;
             }
 
@@ -99,20 +102,35 @@ internal sealed record MembershipSnapshot(WorkerEntry Self, WorkerEntry[] Live, 
         }
     }
 
-    /// <summary>Returns true if a peer is known to be dead, or to have left; otherwise, false.</summary>
-    public bool IsGone(ulong peer)
+    /// <summary>Returns the status of a peer; null if the table has no entry for it, as happens in a large cluster.</summary>
+    public MemberStatus? StatusOf(ulong peer) => Find(peer)?.Status;
+
+    /// <summary>Returns true if a peer is known not to be live; otherwise, false.</summary>
+    public bool IsGone(ulong peer) => Find(peer) is { IsLive: false };
+
+    /// <summary>Returns true if any peer has a status; otherwise, false.</summary>
+    public bool AnyIs(MemberStatus status)
     {
-        foreach (WorkerEntry entry in Gone)
+        foreach (WorkerEntry peer in peers)
         {
-            if (entry.Id == peer)
+            if (peer.Status == status)
                 return true;
         }
 
         return false;
     }
 
-    /// <summary>Returns true if a live peer is in a stage; otherwise, false.</summary>
-    public bool AnyIs(RunStage stage) => Array.Exists(Live, peer => peer.Stage == stage);
+    /// <summary>Returns the entry of a peer, or null.</summary>
+    public WorkerEntry? Find(ulong peer)
+    {
+        foreach (WorkerEntry entry in peers)
+        {
+            if (entry.Id == peer)
+                return entry;
+        }
+
+        return null;
+    }
 
     private bool IsPreferredAsMain(WorkerEntry peer)
     {

@@ -14,11 +14,6 @@ internal readonly record struct Evidence(bool HasHungUp, long? OpenTicks);
 /// <remarks>
 /// A large cluster keeps only the <see cref="MembershipFormat.MaxEntries"/> entries that matter most for the final merge. All
 /// workers order the entries in the same way, so they keep the same ones and agree on the saver.
-/// <para>
-/// A peer whose heartbeat counter is 0 is only <i>expected</i>. One that has timed out for an unknown cause is
-/// <i>missing</i>. A missing peer is <i>silent</i> while it may still return, and <i>cut off</i> if this worker has no route
-/// to it. <see cref="Judge"/> decides when it has exited or is lost.
-/// </para>
 /// </remarks>
 /// <param name="self">This worker's first entry.</param>
 /// <param name="bytesSent">Returns the bytes that this worker has sent since its start.</param>
@@ -30,7 +25,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     private readonly Dictionary<ulong, WorkerEntry> _peers = [];
 
     /// <summary>The missing peers without a route, as of the last <see cref="Judge"/>.</summary>
-    private readonly HashSet<ulong> _cutOff = [];
+    private readonly HashSet<ulong> _withoutRoute = [];
 
     /// <summary>Whether no address of the token has led anywhere at the last <see cref="Judge"/>.</summary>
     private bool _isUnanswered;
@@ -55,7 +50,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
 
     public long Ticks => _detector.Ticks;
 
-    /// <summary>The number of ticks for which a silent peer may only be unreachable.</summary>
+    /// <summary>The number of ticks for which a suspect peer may only be unreachable.</summary>
     public long OutageTicks { get; init; }
 
     public StopRequest? Stop { get; private set; }
@@ -82,7 +77,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     {
         if (saved.Id == _self.Id)
             CarryOver(saved);
-        else if (_peers.GetValueOrDefault(saved.Id) is null or { Heartbeat: 0 })
+        else if (_peers.GetValueOrDefault(saved.Id) is not { HasJoined: true })
             _peers[saved.Id] = Restarted(saved) with { Heartbeat = 0 };
     }
 
@@ -100,7 +95,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     /// <summary>Counts the workers of a checkpoint as just heard, so that the end of the run waits for them as in an outage.</summary>
     public void AwaitRestored()
     {
-        foreach (WorkerEntry peer in _peers.Values.Where(peer => peer is { Heartbeat: 0, Steps: > 0 }).ToArray())
+        foreach (WorkerEntry peer in _peers.Values.Where(peer => peer.IsRestored).ToArray())
         {
             _peers[peer.Id] = peer with { Heartbeat = 1 };
             _detector.Heard(peer.Id);
@@ -110,7 +105,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     /// <summary>Stops expecting the workers of a run that the relay has kept, unless a new process has connected.</summary>
     public void ForgetRestored(Func<ulong, bool> isConnected)
     {
-        foreach (WorkerEntry peer in _peers.Values.Where(peer => peer is { Heartbeat: 0, Steps: > 0 } && !isConnected(peer.Id)))
+        foreach (WorkerEntry peer in _peers.Values.Where(peer => peer.IsRestored && !isConnected(peer.Id)))
             Exclude(peer.Id);
     }
 
@@ -127,7 +122,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     public void Judge(Func<WorkerEntry, Evidence> evidenceOf, bool isUnanswered)
     {
         _isUnanswered = isUnanswered && OutageTicks > 0;
-        _cutOff.Clear();
+        _withoutRoute.Clear();
         foreach (WorkerEntry peer in _peers.Values.Where(IsMissing))
         {
             (bool hasHungUp, long? open) = evidenceOf(peer);
@@ -139,18 +134,21 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
             else if (Math.Min(open ?? 0, missing) >= OutageTicks)
                 _detector.Settle(peer.Id, FailureCause.Lost);
             else if (open is null)
-                _cutOff.Add(peer.Id);
+                _withoutRoute.Add(peer.Id);
         }
     }
 
     /// <summary>Returns true if a peer has been quiet for longer than usual, but may still return; otherwise, false.</summary>
     public bool MayBeInOutage(ulong id)
     {
-        if (OutageTicks <= 0 || _peers.GetValueOrDefault(id) is not { Heartbeat: > 0 } peer)
+        if (OutageTicks <= 0 || _peers.GetValueOrDefault(id) is not { } peer)
             return false;
-        if (IsLive(peer))
-            return _detector.SilenceOf(id) > FailureDetector.Usual;
-        return IsSilent(peer);
+        return StatusOf(peer) switch
+        {
+            MemberStatus.Alive => _detector.SilenceOf(id) > FailureDetector.Usual,
+            MemberStatus.Suspect => true,
+            _ => false,
+        };
     }
 
     /// <summary>Replaces this worker's entry.</summary>
@@ -189,7 +187,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     /// <summary>Records a sign of life of an expected peer that has not reached this run yet.</summary>
     public void MarkComing(ulong peer)
     {
-        if (_peers.GetValueOrDefault(peer) is { Heartbeat: 0 })
+        if (_peers.GetValueOrDefault(peer) is { HasJoined: false })
             _detector.Heard(peer);
     }
 
@@ -203,7 +201,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     public HashSet<ulong> RecentlyHeard() =>
     [
         .. _peers.Values
-            .Where(peer => peer is { Heartbeat: > 0 } and not { Stage: RunStage.Saver, HoldsModel: false })
+            .Where(peer => peer.HasJoined && (peer.Stage != RunStage.Saver || peer.HoldsModel))
             .Select(peer => peer.Id)
             .Where(peer => _detector.SilenceOf(peer) <= FailureDetector.Usual),
     ];
@@ -252,55 +250,60 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
 
     /// <summary>Returns the record for a heartbeat. It includes the dead, whose counts the summary needs.</summary>
     public MembershipMessage ToMessage() => new(
-        [(Self, 0), .. _peers.Values.Where(peer => peer.Heartbeat > 0).Select(peer => (peer, SilenceToTell(peer.Id)))], Stop, Saved)
+        [(Self, 0), .. _peers.Values.Where(peer => peer.HasJoined).Select(peer => (peer, SilenceToTell(peer.Id)))], Stop, Saved)
     {
         MainState = MainState,
     };
 
-    /// <param name="awaitsSilent">true to count silent peers as live, as the end of a run does.</param>
-    public MembershipSnapshot ToView(bool awaitsSilent = false)
+    public MembershipSnapshot ToSnapshot()
     {
-        WorkerEntry[] live = [.. _peers.Values.Where(CountsAsLive)];
-        WorkerEntry[] gone = [.. _peers.Values.Where(peer => !CountsAsLive(peer))];
-        return new(Self, live, gone, Stop, Saved)
+        WorkerEntry[] peers = [.. _peers.Values.Select(WithStatus)];
+        return new MembershipSnapshot(Self, peers)
         {
-            Silent = Array.FindAll(awaitsSilent ? live : gone, IsSilent),
-            CutOff = CutOff(),
+            WithoutRoute = WithoutRoute(peers),
+            Stop = Stop,
+            Saved = Saved,
             MainState = MainState,
-            Lost = Array.FindAll(gone, peer => peer.Stage != RunStage.Left && _detector.CauseOf(peer.Id) == FailureCause.Lost),
         };
-
-        bool CountsAsLive(WorkerEntry peer) => IsLive(peer) || (awaitsSilent && IsSilent(peer));
     }
 
-    /// <summary>Returns the peers for <see cref="MembershipSnapshot.CutOff"/>.</summary>
-    private WorkerEntry[] CutOff()
+    private WorkerEntry WithStatus(WorkerEntry peer)
+    {
+        MemberStatus status = StatusOf(peer);
+        return status == peer.Status ? peer : peer with { Status = status };
+    }
+
+    private MemberStatus StatusOf(WorkerEntry peer)
+    {
+        if (peer.Stage == RunStage.Left)
+            return MemberStatus.Left;
+        if (_detector.IsAlive(peer.Id))
+            return peer.HasJoined ? MemberStatus.Alive : MemberStatus.Expected;
+        if (!peer.HasJoined)
+            return MemberStatus.Absent;
+        if (_detector.TicksMissing(peer.Id) is not { } ticksMissing)
+            return _detector.CauseOf(peer.Id) == FailureCause.Lost ? MemberStatus.Lost : MemberStatus.Exited;
+
+        // Without a route to the peer, Judge never declares it lost, so the suspicion needs a limit here.
+        bool isOverdue = _withoutRoute.Contains(peer.Id) && ticksMissing >= OutageTicks;
+        return isOverdue ? MemberStatus.Unreachable : MemberStatus.Suspect;
+    }
+
+    /// <summary>Returns true if a peer has timed out, and the cause is still unknown; otherwise, false.</summary>
+    private bool IsMissing(WorkerEntry peer) => StatusOf(peer) is MemberStatus.Suspect or MemberStatus.Unreachable;
+
+    private WorkerEntry[] WithoutRoute(WorkerEntry[] peers)
     {
         // A worker that has met nobody, and cannot ask, does not know whether it is alone in the run.
-        if (_isUnanswered && _peers.Values.All(peer => peer.Heartbeat == 0))
-            return [.. _peers.Values];
-        if (_cutOff.Count == 0)
+        if (_isUnanswered && !peers.Any(peer => peer.HasJoined))
+            return peers;
+        if (_withoutRoute.Count == 0)
             return [];
-        return [.. _peers.Values.Where(peer => _cutOff.Contains(peer.Id) && IsMissing(peer))];
+        return Array.FindAll(peers, peer => _withoutRoute.Contains(peer.Id) && IsMissing(peer));
     }
 
     private static WorkerEntry Restarted(WorkerEntry old) =>
         old with { Stage = RunStage.Training, Announced = null, Accepted = 0, HoldsModel = false, HasStoppedWaiting = false };
-
-    private bool IsLive(WorkerEntry peer) => peer.Stage != RunStage.Left && _detector.IsAlive(peer.Id);
-
-    private bool IsMissing(WorkerEntry peer) =>
-        peer is { Heartbeat: > 0, Stage: not RunStage.Left } && _detector.TicksMissing(peer.Id) is not null;
-
-    /// <summary>Returns true if a peer has timed out for an unknown reason, and may still return.</summary>
-    private bool IsSilent(WorkerEntry peer)
-    {
-        if (!IsMissing(peer))
-            return false;
-
-        // Without a route to the peer, Judge never declares it lost, so the wait needs a limit here.
-        return !_cutOff.Contains(peer.Id) || _detector.TicksMissing(peer.Id) < OutageTicks;
-    }
 
     /// <summary>
     /// Returns the ticks since a peer's last sign of life. For a dead peer, the same number also encodes the cause.
@@ -373,7 +376,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
 
     /// <summary>The saver matters most, then the workers that are furthest behind, then those that are next in line.</summary>
     private (bool IsSaver, bool IsLive, bool WasHeard, int EarlierStage, int LowerRank, ulong Id) Importance(WorkerEntry peer) =>
-        (peer.Stage == RunStage.Saver || peer.Announced is not null, IsLive(peer), peer.Heartbeat > 0,
+        (peer.Stage == RunStage.Saver || peer.Announced is not null, WithStatus(peer).IsLive, peer.HasJoined,
             -(int)peer.Stage, -peer.Rank, peer.Id);
 
     private readonly record struct StepCounts(long Steps, long Samples, TimeSpan Time);

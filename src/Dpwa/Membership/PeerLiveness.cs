@@ -36,9 +36,6 @@ internal sealed class PeerLiveness(RpcEndpoint endpoint, SharedMembership shared
     /// <inheritdoc cref="MembershipTable.MayBeInOutage"/>
     public bool MayBeInOutage(ulong peer) => shared.Use(peer, static (record, id) => record.MayBeInOutage(id));
 
-    /// <inheritdoc cref="SharedMembership.AwaitSilent"/>
-    public void AwaitSilent(bool awaits) => shared.AwaitSilent(awaits);
-
     /// <summary>Starts to judge peers by their heartbeats. Returns false if that has already started.</summary>
     public bool TryStartTracking() => shared.TryEdit(_ =>
     {
@@ -73,7 +70,7 @@ internal sealed class PeerLiveness(RpcEndpoint endpoint, SharedMembership shared
         MembershipSnapshot view = shared.View;
         if (view.Self.Stage != RunStage.Finished)
             return [];
-        return [.. view.All.Where(peer => peer.Heartbeat == 0 && IsStarting(peer.Name))];
+        return [.. view.All.Where(peer => !peer.HasJoined && IsStarting(peer.Name))];
     }
 
     /// <summary>Counts the signs of life other than heartbeats, and then decides why the remaining peers have timed out.</summary>

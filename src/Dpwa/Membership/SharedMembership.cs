@@ -11,7 +11,6 @@ internal sealed class SharedMembership(MembershipTable first)
     private readonly Lock _lock = new();
     private MembershipTable _current = first;
     private MembershipSnapshot? _view;
-    private bool _awaitsSilent;
 
     /// <summary>Occurs when <see cref="NotifyChanged"/> is called.</summary>
     public event Action? Changed;
@@ -31,7 +30,7 @@ internal sealed class SharedMembership(MembershipTable first)
     {
         lock (_lock)
         {
-            _view = _current.ToView(_awaitsSilent);
+            _view = _current.ToSnapshot();
             return _view;
         }
     }
@@ -68,9 +67,6 @@ internal sealed class SharedMembership(MembershipTable first)
 
     /// <summary>Replaces the record with that of the next run.</summary>
     public void Replace(MembershipTable next) => Edit(_ => _current = next);
-
-    /// <summary>Sets whether the view counts silent peers as live, so that an outage does not split the run.</summary>
-    public void AwaitSilent(bool awaits) => Edit(_ => _awaitsSilent = awaits);
 
     /// <summary>Wakes those who wait for a change. Do not call it from a callback.</summary>
     public void NotifyChanged() => Changed?.Invoke();

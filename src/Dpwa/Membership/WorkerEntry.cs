@@ -91,8 +91,26 @@ internal sealed record WorkerEntry(string Name, int Rank)
 
     public DataHashes Data { get; init; }
 
-    /// <summary>Whether the entry comes from the worker or from a checkpoint. Otherwise, the worker is only expected.</summary>
-    public bool IsHeardOf => Heartbeat > 0 || Steps > 0;
+    /// <summary>The liveness of the worker. Only the entries of a <see cref="MembershipSnapshot"/> have it.</summary>
+    public MemberStatus Status { get; init; }
+
+    /// <summary>Whether the worker is alive, or is still assumed to be starting.</summary>
+    public bool IsLive => Status is MemberStatus.Alive or MemberStatus.Expected;
+
+    /// <summary>Whether the worker is alive, has taken a step, and has not finished.</summary>
+    public bool IsTraining => Status == MemberStatus.Alive && Steps > 0 && Stage == RunStage.Training;
+
+    /// <summary>Whether the worker had joined the run, and has then stopped responding without a goodbye.</summary>
+    public bool HasFailed => Status is MemberStatus.Suspect or MemberStatus.Unreachable or MemberStatus.Exited or MemberStatus.Lost;
+
+    /// <summary>Whether the worker has sent a heartbeat in this run.</summary>
+    public bool HasJoined => Heartbeat > 0;
+
+    /// <summary>Whether the worker is known only from its counts in a checkpoint, or in the relay's copy of the run.</summary>
+    public bool IsRestored => !HasJoined && Steps > 0;
+
+    /// <summary>Whether the worker has ever been part of the run, also before a checkpoint.</summary>
+    public bool IsHeardOf => HasJoined || IsRestored;
 
     /// <summary>Returns true if this worker sorts before another, by rank and then by name; otherwise, false.</summary>
     public bool Precedes(WorkerEntry other)

@@ -1,5 +1,6 @@
 using Dpwa.FinalMerge;
 using Dpwa.Join;
+using Dpwa.Progress;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods;
@@ -20,8 +21,8 @@ internal interface IMethod : IPeerUpdates, IDisposable
     /// </summary>
     ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit);
 
-    /// <summary>Prepares to copy the model of a peer before the first step.</summary>
-    LateJoin BeginJoin();
+    /// <summary>Prepares to copy the model of a peer before the first step. Returns null to copy it as an immutable snapshot.</summary>
+    MethodJoin? BeginJoin() => null;
 
     /// <summary>Replaces the live model with the one that the late join has copied.</summary>
     void TakeJoinedModel();
@@ -34,11 +35,6 @@ internal interface IMethod : IPeerUpdates, IDisposable
     /// <summary>Makes the live model the shared state for the final merge. Returns null if readers hold every snapshot for now.</summary>
     LastModel? TryFinish();
 
-    /// <summary>Takes the peers' updates again after a final merge. A one-way method cannot do that before its next step.</summary>
-    void ResumeUpdates()
-    {
-    }
-
     /// <summary>Answers an offer or a stream request.</summary>
     ValueTask AnswerAsync(ICall call) => MethodMismatch.RefuseAsync(call, Name);
 
@@ -50,6 +46,11 @@ internal interface IMethod : IPeerUpdates, IDisposable
     {
     }
 }
+
+/// <summary>A method's own way to take over a run.</summary>
+/// <param name="Copy">Copies a peer's model.</param>
+/// <param name="CatchesUpWith">See <see cref="LateJoin.CatchesUpWith"/>.</param>
+internal sealed record MethodJoin(CopyModel Copy, Func<ModelInfo, bool> CatchesUpWith);
 
 /// <summary>The state of a worker's model after its last step.</summary>
 internal enum LastModel

@@ -2,6 +2,7 @@ using Dpwa.Execution;
 using Dpwa.Membership;
 using Dpwa.Methods.AdPsgd;
 using Dpwa.Methods.OneWay;
+using Dpwa.Methods.Pairwise;
 using Dpwa.Methods.Pull;
 using Dpwa.Methods.Sparse;
 
@@ -23,7 +24,7 @@ internal static class MethodFactory
         if (oneWay is not null || options.Method == GossipMethods.Pull)
         {
             parts.Heartbeats.Identity.FixMethod(default);
-            return oneWay is null ? new PullMethod(parts) : new OneWayHost(parts, oneWay);
+            return oneWay is null ? CreatePull(parts) : OneWayWiring.Create(parts, oneWay, sharesAnchor: false);
         }
 
         if (options.Method != GossipMethods.Auto || !MethodChoice.MayUseSparse(options))
@@ -38,8 +39,8 @@ internal static class MethodFactory
     {
         parts.Heartbeats.Identity.FixMethod(MethodVote.Fixed(isSparse));
         if (!isSparse)
-            return new AdPsgdMethod(parts);
-        return new OneWayHost(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), sharesAnchor: true);
+            return CreateAdPsgd(parts);
+        return OneWayWiring.Create(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), sharesAnchor: true);
     }
 
     /// <summary>Creates the receiving half of sparse gossip, for a relay.</summary>
@@ -53,4 +54,27 @@ internal static class MethodFactory
         GossipMethods.AdPsgd or GossipMethods.Pull => true,
         _ => false,
     };
+
+    private static AdPsgdMethod CreateAdPsgd(MethodParts parts)
+    {
+        parts.Transport.Pool.ExchangesAreMutual = true;
+        var swaps = new ModelSwap(
+            parts.Context, parts.Transport, parts.Replica, parts.History, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,
+            parts.Entry, new SwapTimes(parts.Context, parts.Policies));
+        return new AdPsgdMethod(
+            parts.Context, parts.Replica, parts.Live, parts.Policies, parts.Decisions, parts.Results, parts.Steps, swaps,
+            CreateExchange(parts, swaps));
+    }
+
+    private static PullMethod CreatePull(MethodParts parts)
+    {
+        // Each peer gets the snapshot of the step in which it asks.
+        parts.Server.MaxVersions = int.MaxValue;
+        return new PullMethod(
+            parts.Context, parts.Transport, parts.Replica, parts.Live, parts.Comparison, parts.Decisions, parts.Results, parts.Steps,
+            pull => CreateExchange(parts, pull));
+    }
+
+    private static StepExchange CreateExchange(MethodParts parts, IExchange method) =>
+        new(parts.Context, parts.Transport, method, parts.Contacts, parts.ExchangeEnded);
 }

@@ -14,8 +14,7 @@ internal sealed class MethodParts
 {
     public MethodParts(
         WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaHistory history, IParameterSet model,
-        ISlotMemory? memory,
-        bool isRejoining)
+        ISlotMemory? memory, bool isRejoining)
     {
         Context = context;
         Heartbeats = heartbeats;
@@ -69,12 +68,6 @@ internal sealed class MethodParts
 
     public required RunEntry Entry { get; init; }
 
-    /// <inheritdoc cref="LateJoin.Saver"/>
-    public string? LastSaver { get; set; }
-
-    /// <inheritdoc cref="LateJoin.RelayHasModel"/>
-    public Func<bool> RelayHasModel { get; init; } = static () => false;
-
     /// <summary>Returns the planned steps of all workers; null if they are not known.</summary>
     public Func<long?> PlannedSteps { get; init; } = static () => null;
 
@@ -83,16 +76,4 @@ internal sealed class MethodParts
 
     /// <summary>Wakes the training thread if it waits for an exchange.</summary>
     public required Action ExchangeEnded { get; init; }
-
-    /// <summary>Returns the bytes that a link usually carries during one step; 0 if that has not been measured yet.</summary>
-    public double BytesPerStep(INeighbors neighbors) => neighbors.UsualRate() * Policies.StepTime.TotalSeconds;
-
-    /// <summary>Creates a late join that copies a model with a function, or as an immutable snapshot.</summary>
-    public LateJoin NewLateJoin(CopyModel? copy = null, Func<ModelInfo, bool>? catchesUpWith = null) =>
-        new(Context, Transport, Heartbeats, History, Decisions, Entry, copy ?? Transfer.CopyAsync)
-        {
-            Saver = LastSaver,
-            RelayHasModel = RelayHasModel,
-            CatchesUpWith = catchesUpWith ?? (static _ => false),
-        };
 }

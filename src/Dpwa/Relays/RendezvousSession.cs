@@ -83,7 +83,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
     }
 
     private bool IsInTouchWithWorker() =>
-        endpoint.IsConnected(_worker) || heartbeats.View.Live.Any(peer => peer.Id == _worker && peer.Heartbeat > 0);
+        endpoint.IsConnected(_worker) || heartbeats.View.StatusOf(_worker) == MemberStatus.Alive;
 
     /// <summary>Finds out who answers at the address. If that is a relay, returns only when it is lost.</summary>
     private async ValueTask<Failure> VisitAsync()

@@ -16,6 +16,9 @@ internal sealed record DownloadRequest(string Reason, FetchPurpose Purpose)
     /// <summary>The number of the snapshot; 0 for the newest.</summary>
     public ulong Sequence { get; init; }
 
+    /// <summary>Whether the copy replaces this worker's model even if that has more steps, as a saved final model does.</summary>
+    public bool IsUnconditional { get; init; }
+
     /// <summary>Returns true if the caller still wants the model.</summary>
     public Func<bool> IsWanted { get; init; } = static () => true;
 

@@ -84,7 +84,7 @@ internal sealed class DownloadRetries(
         return failure.IsTransient && context.Now <= _progressedAt + context.Deadline;
     }
 
-    /// <summary>Notes who responds, and logs a silent peer. Returns true if the download should wait for it to return.</summary>
+    /// <summary>Notes who responds, and logs a suspect peer. Returns true if the download should wait for it to return.</summary>
     private bool TrackOutage()
     {
         if (!heartbeats.Liveness.MayBeInOutage(peer))
@@ -101,7 +101,7 @@ internal sealed class DownloadRetries(
         }
 
         _othersRespondSince = null;
-        if (heartbeats.View.Silent.Any(silent => silent.Id == peer))
+        if (heartbeats.View.StatusOf(peer) == MemberStatus.Suspect)
         {
             string name = context.NameOf(peer);
             context.Log.Visible.Once("silent", name)?
@@ -112,5 +112,5 @@ internal sealed class DownloadRetries(
     }
 
     private bool DoOthersRespond() =>
-        heartbeats.View.Live.Any(other => other.Heartbeat > 0 && !heartbeats.Liveness.MayBeInOutage(other.Id));
+        heartbeats.View.Alive.Any(other => !heartbeats.Liveness.MayBeInOutage(other.Id));
 }

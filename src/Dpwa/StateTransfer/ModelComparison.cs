@@ -28,7 +28,7 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
         in ModelVersion own, Ledger ownLedger, in ModelInfo theirs, Ledger theirLedger, bool allowsLag = false, TimeSpan swap = default)
     {
         // A worker that has loaded weights keeps away from its peers on purpose.
-        if (!allowsLag && own.Loads == theirs.Version.Loads && WereParted(ownLedger, theirLedger))
+        if (!allowsLag && own.Loads == theirs.Version.Loads && WereParted(ownLedger, theirLedger, Pace))
             return Reunion.Decide(ownLedger, theirLedger);
 
         var ownHistory = new ModelHistory(own, ownLedger, history.Grace);
@@ -37,9 +37,9 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
     }
 
     /// <summary>Returns true if an outage has kept two models apart for so long that only one of them should go on.</summary>
-    public bool WereParted(Ledger own, Ledger theirLedger)
+    public bool WereParted(Ledger own, Ledger theirLedger, ClusterPace pace)
     {
-        if (context.Options.Bootstrap == BootstrapSource.None || !Reunion.HaveDiverged(own, theirLedger, Pace, context.Options))
+        if (context.Options.Bootstrap == BootstrapSource.None || !Reunion.HaveDiverged(own, theirLedger, pace, context.Options))
             return false;
         if (history.IsSparse)
             return true;
@@ -51,9 +51,9 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
         long stepsApart = Math.Min(own.StepsUnknownTo(theirLedger), theirLedger.StepsUnknownTo(own));
 
         // An average keeps the work of both sides, so it is better after a short outage, and on a link that flaps.
-        if (stepsApart <= SlacksOfLongOutage * Staleness.SlackPerWorker(Pace, context.Options))
+        if (stepsApart <= SlacksOfLongOutage * Staleness.SlackPerWorker(pace, context.Options))
             return false;
-        return stepsApart * policies.StepTime.TotalSeconds > UsualSwapsApart * Pace.Workers * slowestSwapSeconds;
+        return stepsApart * policies.StepTime.TotalSeconds > UsualSwapsApart * pace.Workers * slowestSwapSeconds;
     }
 
     /// <summary>Returns the outlier filter's context for a model that includes the models of <paramref name="peers"/>.</summary>

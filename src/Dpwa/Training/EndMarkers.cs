@@ -40,8 +40,5 @@ internal sealed class EndMarkers(StateStore? store)
         return UntrustedText.Printable(saver);
     }
 
-    /// <summary>Leaves the markers that have been written so far in place for good.</summary>
-    public void BeginNextRun() => _marked = [];
-
     private static string MarkerOf(string worker) => $"ended-{StateStore.Hash(worker)}";
 }

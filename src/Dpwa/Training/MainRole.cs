@@ -104,7 +104,7 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
             return false;
         foreach (WorkerEntry peer in record.Gone)
         {
-            if (peer.Heartbeat == 0 && peer.Precedes(record.Self))
+            if (peer.Status == MemberStatus.Absent && peer.Precedes(record.Self))
                 return true;
         }
 

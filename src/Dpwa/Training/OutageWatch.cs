@@ -10,7 +10,7 @@ namespace Dpwa.Training;
 /// <summary>Tells which peer is cut off, and what that has cost when it is back. Only the training thread calls it.</summary>
 internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
 {
-    /// <summary>The last entries of the peers that are silent; null for one that has not been reported.</summary>
+    /// <summary>The last entries of the suspect peers; null for one that has not been reported.</summary>
     private readonly Dictionary<ulong, WorkerEntry?> _away = [];
 
     /// <summary>Reports what has changed since the last record.</summary>
@@ -19,7 +19,7 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
         bool hearsAnybody = false;
         foreach (WorkerEntry peer in record.Live)
         {
-            hearsAnybody |= peer.Heartbeat > 0 && !heartbeats.Liveness.MayBeInOutage(peer.Id);
+            hearsAnybody |= peer.Status == MemberStatus.Alive && !heartbeats.Liveness.MayBeInOutage(peer.Id);
             _away.Remove(peer.Id, out WorkerEntry? before);
             if (before?.Incarnation == peer.Incarnation)
                 context.Log.Visible.Sometimes("returned", peer.Name)?.PeerReturned(peer.Name, CostOf(peer.Steps - before.Steps));
@@ -27,9 +27,11 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
 
         // A worker that hears nobody is probably the one that is cut off, so it blames no peer. With only two
         // workers, neither can tell which side has failed, and each names the other.
-        bool namesPeers = hearsAnybody || record.Live.Length + record.Gone.Length == 1;
-        foreach (WorkerEntry peer in record.Silent)
+        bool namesPeers = hearsAnybody || record.Peers.Length == 1;
+        foreach (WorkerEntry peer in record.Gone)
         {
+            if (peer.Status != MemberStatus.Suspect)
+                continue;
             if (!namesPeers)
             {
                 _away.TryAdd(peer.Id, null);

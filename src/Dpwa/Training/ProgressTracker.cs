@@ -25,8 +25,8 @@ internal sealed class ProgressTracker(
 
     private readonly Ledger _ledger = plan.Ledger;
     private readonly RemainingTime _remaining = new();
-    private GapRepair _repair = new(context, heartbeats, history);
-    private SchedulePosition _position = new();
+    private readonly GapRepair _repair = new(context, heartbeats, history);
+    private readonly SchedulePosition _position = new();
     private RunMetrics _windowStart;
     private RunMetrics _beforeLastStep;
 
@@ -63,17 +63,6 @@ internal sealed class ProgressTracker(
 
     /// <summary>Whether this model or a peer's contains all samples that can still be read, as of the last step.</summary>
     public bool IsComplete { get; private set; }
-
-    /// <summary>Starts to follow a new plan.</summary>
-    public void Begin()
-    {
-        _repair = new(context, heartbeats, history);
-        history.Peers.Clear();
-        _position = new();
-        IsComplete = false;
-        Metrics = default;
-        _beforeLastStep = default;
-    }
 
     /// <summary>Notes a step of this worker, which the next <see cref="Refresh"/> takes into account.</summary>
     public void Stepped(RecordedStep step)

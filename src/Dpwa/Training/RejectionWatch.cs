@@ -236,7 +236,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         foreach (WorkerEntry third in heartbeats.View.Live.Where(one => one.Id != opponent.Peer.Id))
         {
             // A worker that is only expected has no time of its start yet.
-            bool precedes = third.Heartbeat > 0 ? Arrival.Of(third).Precedes(arrival) : third.Rank < arrival.Rank;
+            bool precedes = third.HasJoined ? Arrival.Of(third).Precedes(arrival) : third.Rank < arrival.Rank;
             if (!precedes)
                 continue;
 
@@ -255,7 +255,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         // The entry of a worker that this one has not met has come through peers that agree with both.
         int index = _judged.FindIndex(one => one.Peer.Id == third.Id);
         if (index < 0)
-            return third.Heartbeat > 0 && third.Steps > 0 ? Authority.Overruled : Authority.Undecided;
+            return third.HasJoined && third.Steps > 0 ? Authority.Overruled : Authority.Undecided;
 
         RunHeader header = _judged[index].Header;
         bool isBeingCompared = heartbeats.Experiments.RefusalOf(third.Id, header) == RefusalReason.Busy;
@@ -281,7 +281,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
             return false;
 
         // A peer that took part in this worker's run has only finished it first.
-        return !heartbeats.View.All.Any(entry => entry.Id == peer.Id && entry.Heartbeat > 0);
+        return heartbeats.View.Find(peer.Id) is not { HasJoined: true };
     }
 
     private Failure TooLate(RunId own, PeerRecord peer, RunId theirs) => new(

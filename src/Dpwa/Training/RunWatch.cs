@@ -15,19 +15,20 @@ namespace Dpwa.Training;
 /// <param name="context">This worker.</param>
 /// <param name="heartbeats">The record.</param>
 /// <param name="data">Compares the hashes in the record.</param>
+/// <param name="role">Follows the membership table too.</param>
 /// <param name="store">The store for the markers of runs that have ended, or null.</param>
-internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, DataCheck data, StateStore? store)
+/// <param name="mayHaveEnded">false for a later run of this process, which cannot have ended before the process started.</param>
+internal sealed class RunWatch(
+    WorkerContext context, Heartbeats heartbeats, DataCheck data, MainRole role, StateStore? store, bool mayHaveEnded)
 {
     private readonly OutageWatch _outages = new(context, heartbeats);
     private readonly EndMarkers _markers = new(store);
     private MembershipSnapshot? _checked;
-    private bool _hasBegun;
+    private bool _hasBegun = !mayHaveEnded;
     private bool _isAlone;
 
     /// <summary>The time at which to warn if no peer has appeared since the start; null if no warning is pending.</summary>
     private TimeSpan? _warnsAt;
-
-    public MainRole Role { get; } = new(context, heartbeats);
 
     /// <summary>The worker that has saved the model of a run that ended while this one was away; null if there is none.</summary>
     public string? EndedBy { get => field ?? EndedByAtRelay; private set; }
@@ -52,7 +53,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Dat
                 return null;
 
             // A relay learns only that a program has ended, which says nothing about a later run of this process.
-            if (heartbeats.Id.Number != 1 || heartbeats.View.HasLivePeer)
+            if (heartbeats.Id.Number != 1 || heartbeats.View.AnyIs(MemberStatus.Alive))
                 return null;
             return saver;
         }
@@ -91,7 +92,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Dat
     {
         data.Publish();
         MembershipSnapshot record = heartbeats.View;
-        Role.Update(record);
+        role.Update(record);
         if (ReferenceEquals(record, _checked))
             return;
         if (record.Stop is { } stop && _checked?.Stop is null && stop.Worker != context.Name)
@@ -102,21 +103,12 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Dat
         CheckWhetherAlone(record);
     }
 
-    /// <summary>Forgets the end of the last run.</summary>
-    public void BeginNextRun()
-    {
-        EndedBy = null;
-        _markers.BeginNextRun();
-        _isAlone = false;
-        _warnsAt = null;
-    }
-
     /// <inheritdoc cref="EndMarkers.Write"/>
     public void MarkEnded(IEnumerable<string> absent, string saver) => _markers.Write(absent, heartbeats.Id.Value, saver);
 
     private void CheckWhetherAlone(MembershipSnapshot record)
     {
-        if (_isAlone && record.HasLivePeer)
+        if (_isAlone && record.AnyIs(MemberStatus.Alive))
         {
             _isAlone = false;
             _warnsAt = null;
@@ -127,7 +119,7 @@ internal sealed class RunWatch(WorkerContext context, Heartbeats heartbeats, Dat
             return;
 
         // Ignore peers that shut down cleanly: they have been logged, and would have announced any final model.
-        bool hasLostPeers = Array.Exists(record.Gone, static peer => peer is { Heartbeat: > 0, Stage: not RunStage.Left });
+        bool hasLostPeers = Array.Exists(record.Gone, static peer => peer.HasFailed);
         if (hasLostPeers || _isAlone)
             FoundNobody(_markers.Take(context.Name, heartbeats.Id.Value));
     }

@@ -19,16 +19,14 @@ internal sealed class TrainingLoop
     private readonly WorkerContext _context;
     private readonly Heartbeats _heartbeats;
     private readonly ReplicaHistory _history;
-    private readonly RunWatch _watch;
     private readonly DataShard _shard;
     private int _batchesWithoutStep;
 
-    public TrainingLoop(WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, RunWatch watch, DataShard shard)
+    public TrainingLoop(WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, DataShard shard)
     {
         _context = context;
         _heartbeats = heartbeats;
         _history = history;
-        _watch = watch;
         _shard = shard;
         Plan = new LoopPlan(context, history, shard);
         Batches = new BatchQueue(context, history, Plan);
@@ -40,7 +38,7 @@ internal sealed class TrainingLoop
 
     public BatchQueue Batches { get; }
 
-    public ProgressTracker Progress { get; }
+    public ProgressTracker Progress { get; private set; }
 
     public RecipeScaling Scaling { get; private set; }
 
@@ -55,7 +53,8 @@ internal sealed class TrainingLoop
         request = Plan.Begin(request);
         int rank = Plan.HasNoRank ? SampleSelector.NoRank : _shard.Rank;
         Batches.Begin(new SampleSelector(request, rank, _context.Id));
-        Progress.Begin();
+        _history.Peers.Clear();
+        Progress = new ProgressTracker(_context, _heartbeats, _history, Plan, _shard);
         Scaling = new RecipeScaling(_context, _heartbeats, _shard);
         _batchesWithoutStep = 0;
         _heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
@@ -69,12 +68,12 @@ internal sealed class TrainingLoop
 
     /// <summary>Returns true if the loop takes another step: samples are left, and the run has not ended.</summary>
     /// <exception cref="InvalidOperationException">The loop makes no steps, so it would never end.</exception>
-    public bool Continues()
+    public bool Continues(RunWatch watch)
     {
-        _watch.Check();
+        watch.Check();
         Progress.Refresh();
         bool isOutOfSamples = Progress.IsComplete && Batches.Held == 0;
-        if (isOutOfSamples || _watch.IsEnding)
+        if (isOutOfSamples || watch.IsEnding)
             return false;
 
         _batchesWithoutStep++;

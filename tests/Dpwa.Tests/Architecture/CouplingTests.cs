@@ -1,4 +1,6 @@
 using System.Text.RegularExpressions;
+using Dpwa.Hosting;
+using Dpwa.Methods;
 using Dpwa.Tests.Shared;
 using Mono.Cecil;
 
@@ -54,6 +56,17 @@ public sealed partial class CouplingTests : IDisposable
             .Select(method => method.FullName));
 
         static bool IsLock(TypeReference type) => type.FullName == typeof(Lock).FullName;
+    }
+
+    /// <summary>A constructor says what a class can do. <c>Worker</c> and <c>WorkerRuntime</c> own the parts, and hand them out.</summary>
+    [Fact]
+    public void Only_wiring_code_takes_a_bag_of_parts()
+    {
+        string[] bags = [typeof(WorkerParts).FullName!, typeof(ModelParts).FullName!, typeof(MethodParts).FullName!];
+        IEnumerable<string> takers = _library.Types
+            .Where(type => type.Methods.SelectMany(method => method.Parameters).Any(given => bags.Contains(given.ParameterType.FullName)))
+            .Select(type => type.Name);
+        Assert.Equal(["MethodFactory", "ModelParts", "OneWayWiring", "TrainerWiring", "WorkerParts"], takers.Order(StringComparer.Ordinal));
     }
 
     public void Dispose() => _library.Dispose();

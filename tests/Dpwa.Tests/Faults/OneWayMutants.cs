@@ -49,7 +49,8 @@ internal static class OneWayMutants
         ["no change is an outlier"] = ("sparse", module =>
             Returns(Method(module, typeof(ChangeFilter), "IsUnusual"), 0)),
         ["a rejection never ends"] = ("sparse", module => Returns(Method(module, typeof(ChangeFilter), "IsHuge"), 1)),
-        ["a NaN is not repaired"] = ("sparse", module => Returns(Method(module, typeof(OneWayHost), "Recover"), 0)),
+        ["a NaN is not repaired"] = ("sparse", module =>
+            Returns(Method(module, typeof(AnchorReplacement), nameof(AnchorReplacement.Recover)), 0)),
         ["the last changes are not merged"] = ("sparse", module =>
             Argument(Method(module, typeof(MethodRunner), nameof(MethodRunner.Finish)), "takesChanges", 0)),
         ["the ledger never leaves its worker"] = ("sparse", module =>

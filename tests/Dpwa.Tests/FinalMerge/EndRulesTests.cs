@@ -62,7 +62,7 @@ public class EndRulesTests
         }
     }
 
-    private static MembershipSnapshot RecordOf(int self, params string[] workers)
+    private static MergeView RecordOf(int self, params string[] workers)
     {
         string[][] words = [.. workers.Select(worker => worker.Split(' '))];
         WorkerEntry[] all = [.. words.Select((facts, rank) => new WorkerEntry($"w{rank + 1}", rank)
@@ -71,7 +71,8 @@ public class EndRulesTests
             Announced = facts.Contains("announced") ? Final : null,
         })];
         SavedResult? saved = With("saved") is [var saver] ? new(Final.Id, saver.Name, "", [1]) : null;
-        return new(all[self], [.. all.Except([all[self], .. With("dead")])], With("dead"), Stop: null, saved) { CutOff = With("cut-off") };
+        var members = new MembershipSnapshot(all[self], [.. all.Except([all[self]])]) { Saved = saved, WithoutRoute = With("cut-off") };
+        return new MergeView(members, Awaited: [.. members.Peers.Except(With("dead"))], Gone: With("dead"));
 
         WorkerEntry[] With(string fact) => Array.FindAll(all, one => words[one.Rank].Contains(fact));
     }

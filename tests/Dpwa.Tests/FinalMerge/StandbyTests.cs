@@ -18,7 +18,7 @@ public sealed class StandbyTests : IDisposable
 
     public StandbyTests() => _fleet.Cluster.RescueFolder = _folder["rescue"];
 
-    private MergeCoordinator Saver => _fleet[0].Dpwa.Worker.Steps.Merge;
+    private EndedRun Saver => _fleet[0].Dpwa.Worker.Ended!;
 
     public void Dispose()
     {
@@ -87,7 +87,7 @@ public sealed class StandbyTests : IDisposable
     {
         Train();
         _fleet[0].Weights[0]++;
-        Array.ForEach(_fleet.Workers, worker => worker.Dpwa.Worker.Steps.Merge.KeepFinalModel());
+        Array.ForEach(_fleet.Workers, worker => worker.Dpwa.Worker.Ended?.KeepFinalModel());
         AssertRescued();
 
         Save(_fleet[0]);
@@ -140,7 +140,7 @@ public sealed class StandbyTests : IDisposable
         CodesAfter(seconds: 30);
         Worker saver = Assert.Single(_fleet.Workers, worker => _codes[worker.Rank] == Saving.Returns);
         Assert.True(saver.Result is { Saves: true, HasFinalModel: true });
-        saver.Dpwa.Worker.Steps.Merge.ReleaseStandbys(trainsAgain: false);
+        saver.Dpwa.Worker.Ended?.ReleaseStandbys(trainsAgain: false);
         Assert.Equal([Saving.Returns, 0, 0], CodesAfter(seconds: 5).Order());
     }
 

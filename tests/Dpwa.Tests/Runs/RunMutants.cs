@@ -35,7 +35,7 @@ internal static class RunMutants
         ["the relay counts packets without applying them"] = ("keeping relay", module =>
             Returns(Method(module, typeof(AnchorFollower), "TryReceive"), 1)),
         ["the saver does not stay for the relay"] = ("keeping relay", module =>
-            Returns(Method(module, typeof(ModelSupply), nameof(ModelSupply.IsAwaited)), 0)),
+            Returns(Method(module, typeof(FinalOffer), nameof(FinalOffer.IsAwaited)), 0)),
         ["a packet brings its sender's whole ledger"] = ("relay down", module =>
             Returns(Method(module, typeof(ReplicaHistory), "get_" + nameof(ReplicaHistory.IsSparse)), 0)),
         ["nobody repeats lost samples"] = ("flapping link", module => Returns(Method(module, typeof(GapRepair), "Request"), null)),

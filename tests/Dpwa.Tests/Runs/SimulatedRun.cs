@@ -374,7 +374,7 @@ internal sealed class SimulatedRun : IDisposable
                 Cluster.Kill(RelayIndex, silently: _random.Next(2) == 0);
                 After(later, StartRelay);
                 break;
-            case RunFault.HubLoss when running.All(worker => Inside.RecordOf(worker.Dpwa).View.Live.All(peer => peer.Heartbeat > 0)):
+            case RunFault.HubLoss when running.All(worker => !Inside.RecordOf(worker.Dpwa).View.AnyIs(MemberStatus.Expected)):
                 Cluster.Kill(_shape == NetworkShape.Relay ? RelayIndex : _hub, silently: _random.Next(2) == 0);
                 break;
         }

@@ -68,7 +68,7 @@ internal static class Inside
 
     /// <summary>Returns true if a peer has not yet confirmed all messages of a one-way method; otherwise, false.</summary>
     public static bool IsSending(DpwaConnection connection) =>
-        StreamsOf((OneWayHost)PartsOf(connection).Model!.Method)!.Neighbors.IsSending(queuedAt: TimeSpan.FromDays(1));
+        ((OneWayHost)PartsOf(connection).Model!.Method).Streams.Neighbors!.IsSending(queuedAt: TimeSpan.FromDays(1));
 
     /// <summary>Returns true if a trainer is inside of a call; otherwise, false.</summary>
     public static bool IsInUse(DpwaConnection connection) => Volatile.Read(ref InUseOf(GuardOf(connection.Worker))) != 0;
@@ -96,9 +96,6 @@ internal static class Inside
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_leases")]
     private static extern ref int LeasesOf(Snapshot snapshot);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_streams")]
-    private static extern ref IStreams? StreamsOf(OneWayHost host);
 
     // The parameter of the constructor.
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<store>P")]

@@ -73,7 +73,7 @@ public sealed class WholeRunTests
         {
             training.StartLoop(worker, dpwa => dpwa.Steps(1000), _ =>
             {
-                worker.Dpwa.Worker.Parts.Watch.Role.HasTracker = true;
+                worker.Dpwa.Worker.Parts.Sessions.Role.HasTracker = true;
                 if (worker.Dpwa.IsMain)
                     mains.Add(worker.Index);
             });

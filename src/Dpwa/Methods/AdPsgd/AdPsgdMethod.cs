@@ -1,3 +1,4 @@
+using Dpwa.Execution;
 using Dpwa.Join;
 using Dpwa.Methods.Pairwise;
 using Dpwa.Monitoring;
@@ -19,7 +20,11 @@ namespace Dpwa.Methods.AdPsgd;
 /// </remarks>
 internal sealed class AdPsgdMethod : IMethod
 {
-    private readonly MethodParts _parts;
+    private readonly WorkerContext _context;
+    private readonly WorkerPolicies _policies;
+    private readonly DecisionLog _decisions;
+    private readonly StepResults _results;
+    private readonly LocalSteps _steps;
     private readonly LiveModel _live;
     private readonly Replica _replica;
     private readonly Action _beginExchange;
@@ -35,23 +40,26 @@ internal sealed class AdPsgdMethod : IMethod
 
     private bool _hasSeenNonIid;
 
-    public AdPsgdMethod(MethodParts parts)
+    public AdPsgdMethod(
+        WorkerContext context, Replica replica, LiveModel live, WorkerPolicies policies, DecisionLog decisions, StepResults results,
+        LocalSteps steps, ModelSwap swaps, StepExchange exchange)
     {
-        _parts = parts;
-        _live = parts.Live;
-        _replica = parts.Replica;
-        Swaps = new(
-            parts.Context, parts.Transport, _replica, parts.History, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,
-            parts.Entry, new SwapTimes(parts.Context, parts.Policies));
-        Exchange = new(parts.Context, parts.Transport, Swaps, parts.Contacts, parts.ExchangeEnded);
+        _context = context;
+        _replica = replica;
+        _live = live;
+        _policies = policies;
+        _decisions = decisions;
+        _results = results;
+        _steps = steps;
+        Swaps = swaps;
+        Exchange = exchange;
         _hasExchanged = () => !Exchange.IsUnderWay;
         _beginExchange = Exchange.Begin;
-        parts.Transport.Pool.ExchangesAreMutual = true;
 
         _staging = _live.Queue;
         if (_staging is null)
             return;
-        _job = new(parts, _staging.Device);
+        _job = new SyncJob(replica, live, _staging.Device);
         _staging.Use(_job);
         Swaps.Applied = () => _staging.Refresh(_job);
     }
@@ -64,13 +72,13 @@ internal sealed class AdPsgdMethod : IMethod
 
     public bool IsExchanging => Exchange.IsUnderWay || Swaps.IsAnswering;
 
-    private bool IsSyncDue => _replica.HasRemoteUpdates || _parts.Steps.ExchangesNext;
+    private bool IsSyncDue => _replica.HasRemoteUpdates || _steps.ExchangesNext;
 
     public void BeginStep(double loss)
     {
         if (_replica.Newest is null)
             _live.Sync();
-        bool isLocalStep = !_parts.Steps.Begin();
+        bool isLocalStep = !_steps.Begin();
         bool hasExchangedEarly = _earlyExchanges > 0;
         _earlyExchanges = 0;
         if (isLocalStep || hasExchangedEarly)
@@ -87,7 +95,7 @@ internal sealed class AdPsgdMethod : IMethod
     public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
         UpdateOutcome quiet = Exchange.IsUnderWay ? UpdateOutcome.InProgress : UpdateOutcome.Skipped;
-        UpdateResult result = _parts.Results.Take(StepResults.Nothing(quiet));
+        UpdateResult result = _results.Take(StepResults.Nothing(quiet));
         bool isRestored = ShareProgress();
         while (TimeForEarlyExchange() is { } time)
         {
@@ -97,11 +105,9 @@ internal sealed class AdPsgdMethod : IMethod
         }
 
         WarnOfBatchNorm();
-        _parts.Decisions.Stepped();
+        _decisions.Stepped();
         return result with { ModelWasReplaced = isRestored };
     }
-
-    public LateJoin BeginJoin() => _parts.NewLateJoin();
 
     public void TakeJoinedModel() => _live.Sync();
 
@@ -140,7 +146,7 @@ internal sealed class AdPsgdMethod : IMethod
     private bool TryPublishConstrained()
     {
         // If a step was local or has not been read from the device, a change since the last sync may be ordinary training.
-        if (_parts.Context.Options.ExchangeEvery != 1 || _staging is { HasSkippedStep: true })
+        if (_context.Options.ExchangeEvery != 1 || _staging is { HasSkippedStep: true })
             return false;
         return _live.TryPublishConstrained();
     }
@@ -162,10 +168,10 @@ internal sealed class AdPsgdMethod : IMethod
     /// <summary>Leaves this step's sync to the device. Returns false if the training thread must do it.</summary>
     private bool TryQueueSync()
     {
-        bool mayQueue = _job is { Fits: true } && !_live.HasInfinities && _parts.Policies.NextWait() is null;
+        bool mayQueue = _job is { Fits: true } && !_live.HasInfinities && _policies.NextWait() is null;
         if (!mayQueue)
         {
-            _parts.Decisions.StagesAsynchronously = false;
+            _decisions.StagesAsynchronously = false;
             return false;
         }
 
@@ -173,11 +179,11 @@ internal sealed class AdPsgdMethod : IMethod
         // such an event, and the device's job finds it one or two steps late.
         if (_job!.HasFoundNotFinite || _live.HasLostStep || _replica.NeedsSync)
         {
-            _parts.Decisions.StagesAsynchronously = true;
+            _decisions.StagesAsynchronously = true;
             return false;
         }
 
-        _parts.Decisions.StagesAsynchronously = _staging!.TryStart();
+        _decisions.StagesAsynchronously = _staging!.TryStart();
         if (!_staging.IsRunning)
             return false;
         return _staging.TryQueue();
@@ -189,10 +195,10 @@ internal sealed class AdPsgdMethod : IMethod
     /// </summary>
     private TimeSpan? TimeForEarlyExchange()
     {
-        TimeSpan waited = _earlyExchanges == 0 ? TimeSpan.Zero : _parts.Context.Now - _firstEarlyExchangeAt;
-        if (_parts.Policies.NextWait(_earlyExchanges, waited) is not { } wait)
+        TimeSpan waited = _earlyExchanges == 0 ? TimeSpan.Zero : _context.Now - _firstEarlyExchangeAt;
+        if (_policies.NextWait(_earlyExchanges, waited) is not { } wait)
             return null;
-        if (Exchange.IsUnderWay || !_parts.Steps.ExchangesNext || _parts.Context.IsClosing)
+        if (Exchange.IsUnderWay || !_steps.ExchangesNext || _context.IsClosing)
             return null;
         return wait;
     }
@@ -200,17 +206,17 @@ internal sealed class AdPsgdMethod : IMethod
     private void BeginEarlyExchange()
     {
         if (_earlyExchanges == 0)
-            _firstEarlyExchangeAt = _parts.Context.Now;
+            _firstEarlyExchangeAt = _context.Now;
         _earlyExchanges++;
         Exchange.Begin();
     }
 
     private void WarnOfBatchNorm()
     {
-        if (_hasSeenNonIid || !_parts.Policies.IsNonIid)
+        if (_hasSeenNonIid || !_policies.IsNonIid)
             return;
         _hasSeenNonIid = true;
         if (_replica.Layout.Tensors.Any(static tensor => tensor.IsNeverNegative))
-            _parts.Context.Log.Visible.BatchNormWithOwnData();
+            _context.Log.Visible.BatchNormWithOwnData();
     }
 }

@@ -10,7 +10,8 @@ namespace Dpwa.Methods.AdPsgd;
 /// </summary>
 internal sealed class SyncJob : IDeviceJob
 {
-    private readonly MethodParts _parts;
+    private readonly Replica _replica;
+    private readonly LiveModel _live;
     private readonly WeightSampler _samples;
     private readonly HostBuffer _read;
     private readonly HostBuffer _correction;
@@ -22,11 +23,12 @@ internal sealed class SyncJob : IDeviceJob
     /// <summary>The lease of the snapshot that the correction leads to; null if there is no correction.</summary>
     private Snapshot? _target;
 
-    public SyncJob(MethodParts parts, IDeviceQueue device)
+    public SyncJob(Replica replica, LiveModel live, IDeviceQueue device)
     {
-        _parts = parts;
-        _samples = parts.Live.Samples;
-        _read = new(device, parts.Replica.Layout, Index: 0, Offset: (int)ParameterLayout.Aligned(2 * _samples.Bytes));
+        _replica = replica;
+        _live = live;
+        _samples = live.Samples;
+        _read = new(device, replica.Layout, Index: 0, Offset: (int)ParameterLayout.Aligned(2 * _samples.Bytes));
         _correction = _read with { Index = 1, Offset = 0 };
         DeviceTransfer[] before = _samples.Transfers(_read.Index, offset: 0);
         DeviceTransfer[] after = _samples.Transfers(_read.Index, _samples.Bytes);
@@ -43,15 +45,15 @@ internal sealed class SyncJob : IDeviceJob
     public void Prepare()
     {
         Drop(isLost: false);
-        _target = _parts.Replica.WriteCorrection(_correction);
+        _target = _replica.WriteCorrection(_correction);
     }
 
     public ReadOnlySpan<DeviceTransfer> Begin()
     {
         if (_target is not null)
-            _parts.History.MergeIntoLive(_target.Ledger);
-        _parts.History.LiveLedger(_ledger);
-        _loss = _parts.Live.Loss;
+            _replica.History.MergeIntoLive(_target.Ledger);
+        _replica.History.LiveLedger(_ledger);
+        _loss = _live.Loss;
         return _target is null ? _readOnly : _correctAndRead;
     }
 
@@ -61,7 +63,7 @@ internal sealed class SyncJob : IDeviceJob
         _samples.RecordStep(samples);
         if (_target is not null)
             _samples.RecordCorrection(samples[_samples.Bytes..]);
-        HasFoundNotFinite |= !_parts.Replica.PublishRead(_read, _target, _ledger, _loss).IsFinite;
+        HasFoundNotFinite |= !_replica.PublishRead(_read, _target, _ledger, _loss).IsFinite;
         Drop(isLost: false);
     }
 

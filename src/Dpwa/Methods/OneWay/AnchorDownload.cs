@@ -2,6 +2,7 @@ using Dpwa.Execution;
 using Dpwa.Join;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
+using Dpwa.Policies;
 using Dpwa.Progress;
 using Dpwa.Reconciliation;
 using Dpwa.Replication;
@@ -16,12 +17,13 @@ namespace Dpwa.Methods.OneWay;
 /// The download takes the memory of the old anchor. Messages are applied to the blocks that have arrived, so the copy is up to date when it
 /// ends, however long it takes. Meanwhile, the worker publishes nothing. If the download fails, the next step creates an anchor again.
 /// </remarks>
-internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, MissedStart start, bool isShared)
+internal sealed class AnchorDownload(
+    WorkerContext context, Replica replica, ReplicaHistory history, ModelComparison comparison, ModelTransfer transfer,
+    DecisionLog decisions, StepResults results, RunEntry entry, MethodRunner runner, MissedStart start, bool isShared)
 {
     private static readonly Response<ModelInfo> Canceled = new(new Failure(FailureKind.Leaving, "the download was canceled"));
 
     private readonly Lock _lock = new();
-    private readonly WorkerContext _context = parts.Context;
 
     /// <summary>The work in the copy: what the source had at first, and the packets that this worker has received since.</summary>
     private readonly Ledger _ledger = new();
@@ -57,7 +59,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     /// <summary>Whether the model is not finite and has no anchor to be restored from, so that any peer's is better.</summary>
     public bool IsModelLost { get; set; }
 
-    private double Slack => Staleness.SlackOf(parts.Comparison.Pace, _context.Options);
+    private double Slack => Staleness.SlackOf(comparison.Pace, context.Options);
 
     /// <summary>Returns true once after each download that has replaced the anchor.</summary>
     public bool TakeReplaced()
@@ -100,7 +102,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
             request = Start(request);
         }
 
-        _context.RunInBackground(() => CatchUpAsync(peer, request));
+        context.RunInBackground(() => CatchUpAsync(peer, request));
     }
 
     /// <summary>Downloads a peer's anchor before the first step; see <see cref="CopyModel"/>.</summary>
@@ -120,7 +122,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
                 runner.Release()?.Dispose();
 
             // The random part separates two workers that have each tried to copy the other.
-            _backOffUntil = _context.Now + _context.Options.Timeout * (0.5 + _context.Peers.NextRandom());
+            _backOffUntil = context.Now + context.Options.Timeout * (0.5 + context.Peers.NextRandom());
             _backOffPeer = failed;
             _current = null;
             _source = null;
@@ -131,7 +133,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     {
         if (IsActive || HasTrainingEnded)
             return false;
-        if (_context.Now < _backOffUntil && (_backOffPeer ?? peer) == peer)
+        if (context.Now < _backOffUntil && (_backOffPeer ?? peer) == peer)
             return false;
         return runner.HasAnchor || IsModelLost;
     }
@@ -139,19 +141,19 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     /// <summary>Runs a download during the training, and reports its outcome.</summary>
     private async Task CatchUpAsync(PeerRecord peer, DownloadRequest request)
     {
-        ModelInfo own = parts.History.Info;
-        TimeSpan began = _context.Now;
+        ModelInfo own = history.Info;
+        TimeSpan began = context.Now;
         Response<ModelInfo> copied = await RunAsync(peer, request).ConfigureAwait(false);
         if (copied.IsSuccess)
         {
-            parts.Results.Add(parts.Results.Of(copied.Value, factor: 1, began, parts.Replica.Layout.PayloadLength));
-            parts.Decisions.Met(ExchangeAction.Adopt, own, copied.Value, _discarded);
-            parts.Entry.BeginFetch(peer.Id);
+            results.Add(results.Of(copied.Value, factor: 1, began, replica.Layout.PayloadLength));
+            decisions.Met(ExchangeAction.Adopt, own, copied.Value, _discarded);
+            entry.BeginFetch(peer.Id);
         }
         else if (!copied.Failure.IsNormal)
         {
-            string name = _context.NameOf(peer.Id);
-            _context.Log.Visible.Sometimes("transfer failed", name)?.StateTransferFailed(name, copied.Failure.Text);
+            string name = context.NameOf(peer.Id);
+            context.Log.Visible.Sometimes("transfer failed", name)?.StateTransferFailed(name, copied.Failure.Text);
         }
     }
 
@@ -160,8 +162,8 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     {
         runner.Release()?.Dispose();
         _source = null;
-        _current = request with { Own = parts.Replica.Newest };
-        parts.Replica.AwaitAnchor();
+        _current = request with { Own = replica.Newest };
+        replica.AwaitAnchor();
         return _current;
     }
 
@@ -173,7 +175,7 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     {
         if (!isShared)
             return false;
-        ModelInfo own = parts.History.Info;
+        ModelInfo own = history.Info;
         bool haveJustStarted = Math.Max(own.ContainedSteps, source.ContainedSteps) <= Slack;
         if (!haveJustStarted || !own.Version.InitialWeights.DifferFrom(source.Version.InitialWeights))
             return false;
@@ -201,9 +203,9 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
                 AcceptsHelper = isShared ? AcceptsHelper : null,
                 NeedsOnlyStartOf = TryCopyOnlyStartOf,
             };
-            using DownloadedModel model = await parts.Transfer.DownloadAsync(peer, listening).ConfigureAwait(false);
+            using DownloadedModel model = await transfer.DownloadAsync(peer, listening).ConfigureAwait(false);
             lock (_lock)
-                return IsCurrent(request) ? Complete(model) : Canceled;
+                return IsCurrent(request) ? Complete(model, request) : Canceled;
         }
         finally
         {
@@ -266,16 +268,16 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
 
     private bool IsAhead(Ledger copy)
     {
-        Ledger own = parts.History.SharedLedger(new());
+        Ledger own = history.SharedLedger(new());
         if (copy.ContainedSteps > own.ContainedSteps)
             return true;
         return copy.StepsUnknownTo(own) > 0 && !Reunion.HasOvertaken(own, copy);
     }
 
-    private bool IsWorthAdopting(DownloadedModel model)
+    private bool IsWorthAdopting(DownloadedModel model, DownloadRequest request)
     {
-        ModelInfo own = parts.History.Info;
-        if (own.Step == 0 || IsModelLost || parts.LastSaver is not null)
+        ModelInfo own = history.Info;
+        if (own.Step == 0 || IsModelLost || request.IsUnconditional)
             return true;
 
         // The source may only have forwarded the packet that caused the download, and be as far behind as this worker.
@@ -283,12 +285,12 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
     }
 
     /// <summary>Makes a downloaded model the anchor, unless it turns out not to be newer. The caller holds the lock.</summary>
-    private Response<ModelInfo> Complete(DownloadedModel model)
+    private Response<ModelInfo> Complete(DownloadedModel model, DownloadRequest request)
     {
         if (model.Body is null)
             return new(model.Failure);
-        if (!IsWorthAdopting(model))
-            return new(new Failure(FailureKind.NothingNewer, $"the model of {_context.Describe(model.Info.Sender)} is not newer"));
+        if (!IsWorthAdopting(model, request))
+            return new(new Failure(FailureKind.NothingNewer, $"the model of {context.Describe(model.Info.Sender)} is not newer"));
 
         // The first fragments lack what the source has received later, unless this worker has received that too.
         _ledger.Learn(model.Ledger);
@@ -296,8 +298,8 @@ internal sealed class AnchorDownload(MethodParts parts, MethodRunner runner, Mis
         // The last fragments lack what the source has missed, even if this worker has received it.
         if (_ledger.Plan == model.Ledger.Plan)
             _ledger.Gaps.UnionWith(model.Ledger.Gaps);
-        _discarded = DiscardedSteps.Of(parts.History.LiveLedger(new()), _ledger);
-        Response<ModelInfo> result = parts.Transfer.Adopt(isShared ? model with { Ledger = _ledger } : model);
+        _discarded = DiscardedSteps.Of(history.LiveLedger(new()), _ledger);
+        Response<ModelInfo> result = transfer.Adopt(isShared ? model with { Ledger = _ledger } : model);
         if (!result.IsSuccess)
             return result;
         _hasReplaced = true;

@@ -1,3 +1,5 @@
+using Dpwa.Execution;
+using Dpwa.Policies;
 using Dpwa.Tensors;
 using Dpwa.Tensors.Staging;
 
@@ -13,7 +15,8 @@ internal sealed class BlockStaging
     /// <summary>The share of a step that visits may take on the training thread.</summary>
     private const double MaxShare = 0.1;
 
-    private readonly MethodParts _parts;
+    private readonly WorkerContext _context;
+    private readonly WorkerPolicies _policies;
     private readonly MethodRunner _runner;
     private readonly LiveModel _live;
 
@@ -31,11 +34,12 @@ internal sealed class BlockStaging
 
     private bool _hasJobs;
 
-    public BlockStaging(MethodParts parts, MethodRunner runner)
+    public BlockStaging(WorkerContext context, WorkerPolicies policies, LiveModel live, MethodRunner runner)
     {
-        _parts = parts;
+        _context = context;
+        _policies = policies;
         _runner = runner;
-        _live = parts.Live;
+        _live = live;
         _isDue = new bool[runner.Blocks.Length];
         _claim = Claim;
         _needsUpdate = block => _isDue[block] || runner.Affects(block);
@@ -46,7 +50,7 @@ internal sealed class BlockStaging
     public void TakeDevice()
     {
         if (!_hasJobs && _live.Queue is { } queue)
-            queue.Use(VisitJob.CreatePair(_parts, queue.Device, _runner));
+            queue.Use(VisitJob.CreatePair(_context, _policies, _live.Samples, queue.Device, _runner));
         _hasJobs = true;
     }
 
@@ -59,12 +63,12 @@ internal sealed class BlockStaging
         _live.AwaitDevice();
         queue?.Flush();
 
-        TimeSpan began = _parts.Context.Now;
+        TimeSpan began = _context.Now;
         Sample();
-        _runner.PlanRound(_round, MaxShare * _parts.Policies.StepTime, _claim);
+        _runner.PlanRound(_round, MaxShare * _policies.StepTime, _claim);
         _runner.BeginRound(_round);
         Update();
-        _runner.EndRound(_round, _parts.Context.Now - began);
+        _runner.EndRound(_round, _context.Now - began);
         if (!_runner.HasFoundNotFinite && !_live.HasInfinities)
             queue?.TryStart();
         return !_runner.HasFoundNotFinite;

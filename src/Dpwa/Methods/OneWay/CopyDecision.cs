@@ -1,8 +1,11 @@
 using System.Net;
 using Dpwa.Execution;
 using Dpwa.Peers;
+using Dpwa.Policies;
 using Dpwa.Progress;
 using Dpwa.Reconciliation;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods.OneWay;
@@ -14,7 +17,9 @@ namespace Dpwa.Methods.OneWay;
 /// counts as normal. <see cref="PacketReceiver"/> calls <see cref="Decide"/>, which starts from the verdict of
 /// <see cref="Staleness"/>. With a shared anchor, it then weighs the gap against the steps that a download would cost.
 /// </remarks>
-internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sharesAnchor)
+internal sealed class CopyDecision(
+    WorkerContext context, ReplicaHistory history, WorkerPolicies policies, ModelComparison comparison, Func<long?> plannedSteps,
+    MissedStart start, bool sharesAnchor)
 {
     /// <summary>The gap, in multiples of the usual slack, from which a worker that keeps training copies a second model.</summary>
     private const int SlacksOfFlappingLink = 4;
@@ -37,7 +42,7 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
     public double StepsPerCopy => _stepsPerCopy;
 
     /// <summary>Records that a peer's model has just replaced one that this worker had trained.</summary>
-    public void Copied() => Volatile.Write(ref _workOfLastCopy, parts.History.ContainedSteps);
+    public void Copied() => Volatile.Write(ref _workOfLastCopy, history.ContainedSteps);
 
     /// <summary>Counts a packet that has been applied. The links are measured only then, because an outage makes them look slow.</summary>
     public void Applied(INeighbors neighbors)
@@ -45,9 +50,9 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
         int packets = Interlocked.Increment(ref _packets);
         if (packets % PacketsPerMeasurement != 0)
             return;
-        double bytesPerStep = parts.BytesPerStep(neighbors);
+        double bytesPerStep = neighbors.UsualRate() * policies.StepTime.TotalSeconds;
         if (bytesPerStep > 0)
-            _stepsPerCopy = (float)(parts.Replica.Layout.PayloadLength / bytesPerStep);
+            _stepsPerCopy = (float)(context.PayloadBytes / bytesPerStep);
     }
 
     /// <summary>
@@ -57,10 +62,10 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
     public bool CatchesUpWith(ModelInfo peer)
     {
         // Within one machine, as after a staggered start, a copy costs next to nothing.
-        if (parts.Context.Options.MaxUpload is null && parts.Context.Peers.Find(peer.Sender)?.Host == IPAddress.Loopback.ToString())
+        if (context.Options.MaxUpload is null && context.Peers.Find(peer.Sender)?.Host == IPAddress.Loopback.ToString())
             return false;
 
-        ModelInfo own = parts.History.Info;
+        ModelInfo own = history.Info;
         bool isComparable = (own.Version.InitialWeights == default) == (peer.Version.InitialWeights == default);
         if (!isComparable || own.Version.InitialWeights.DifferFrom(peer.Version.InitialWeights))
             return false;
@@ -71,9 +76,9 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
 
         // In a short run, the learning rate would decay before the two models agree.
         double missed = peer.ContainedSteps - own.ContainedSteps;
-        if (missed > MaxMissedPlan * parts.PlannedSteps())
+        if (missed > MaxMissedPlan * plannedSteps())
             return false;
-        return missed <= Staleness.SlackOf(parts.Comparison.Pace, parts.Context.Options);
+        return missed <= Staleness.SlackOf(comparison.Pace, context.Options);
     }
 
     /// <summary>Returns Average to apply a packet, KeepOwn to ignore it, or Adopt to copy a model.</summary>
@@ -83,11 +88,11 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
     /// <param name="neighbors">The links; null if this worker no longer trains.</param>
     public ExchangeAction Decide(in ModelInfo own, in ModelInfo theirs, Ledger theirLedger, INeighbors? neighbors)
     {
-        PeerRecord? sender = parts.Context.Peers.Record(theirs.Sender);
+        PeerRecord? sender = context.Peers.Record(theirs.Sender);
         int ignored = sender?.IgnoredPackets ?? 0;
-        Ledger ledger = parts.History.SharedLedger(Ledgers.Rent());
+        Ledger ledger = history.SharedLedger(Ledgers.Rent());
         ExchangeAction action = Staleness.DecideOneWay(
-            new(own.Version, ledger), new(theirs.Version, theirLedger), parts.Comparison.Pace, parts.Context.Options, ignored);
+            new(own.Version, ledger), new(theirs.Version, theirLedger), comparison.Pace, context.Options, ignored);
 
         bool canKeepGap = sharesAnchor && !own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
         if (canKeepGap)
@@ -116,7 +121,7 @@ internal sealed class CopyDecision(MethodParts parts, MissedStart start, bool sh
         if (gap < _stepsPerCopy)
             return false;
         long copied = Volatile.Read(ref _workOfLastCopy);
-        if (copied == 0 || gap > SlacksOfFlappingLink * Staleness.SlackOf(parts.Comparison.Pace, parts.Context.Options))
+        if (copied == 0 || gap > SlacksOfFlappingLink * Staleness.SlackOf(comparison.Pace, context.Options))
             return true;
 
         // A link that has failed again since the last copy will probably undo the next one too. But if the peer lacks even the work

@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
+using Dpwa.Execution;
 using Dpwa.FinalMerge;
 using Dpwa.Monitoring;
 using Dpwa.Policies;
@@ -29,7 +30,9 @@ namespace Dpwa.Methods.OneWay;
 [SkipLocalsInit]
 internal sealed class MethodRunner
 {
-    private readonly MethodParts _parts;
+    private readonly WorkerContext _context;
+    private readonly WorkerPolicies _policies;
+    private readonly long _elements;
     private readonly OneWayMethod _method;
     private readonly PendingChanges _pending;
     private readonly ChangeFilter _filter;
@@ -55,26 +58,32 @@ internal sealed class MethodRunner
     /// <summary>The method's first exception. The method runs on any thread, so this is kept for <see cref="ThrowIfFailed"/>.</summary>
     private ExceptionDispatchInfo? _error;
 
-    public MethodRunner(MethodParts parts, OneWayMethod method, bool sharesAnchor)
+    public MethodRunner(
+        WorkerContext context, Replica replica, WorkerPolicies policies, Publisher publisher, OneWayMethod method, bool sharesAnchor)
     {
-        ParameterLayout layout = parts.Replica.Layout;
+        ParameterLayout layout = replica.Layout;
         var stripes = StripeMap.For(method, layout.Blocks.Length);
-        var random = new Random(parts.Context.Peers.NextRandom(int.MaxValue));
-        _parts = parts;
+        var random = new Random(context.Peers.NextRandom(int.MaxValue));
+        _context = context;
+        _policies = policies;
+        _elements = layout.Elements;
         _method = method;
         _sharesAnchor = sharesAnchor;
         Blocks = layout.Blocks;
         _pending = new(Blocks, stripes);
-        _filter = new(parts.Context.Options.Policies.OutlierFilter, layout.Tensors.Length);
-        _cycles = new(parts.Replica, _filter);
-        _publisher = new(parts);
+        _filter = new(context.Options.Policies.OutlierFilter, layout.Tensors.Length);
+        _cycles = new(replica, _filter);
+        _publisher = publisher;
         _schedule = new(Blocks, Math.Max(1, method.VisitInterval), first: random.Next(Blocks.Length));
-        LockStripes = new(parts.Context, stripes, () => new(_pending, _filter, _publisher, parts.Context.Peers, new(random.Next())));
+        LockStripes = new(context, stripes, () => new(_pending, _filter, _publisher, context.Peers, new(random.Next())));
     }
 
     public Piece[] Blocks { get; }
 
     public LockStripes LockStripes { get; }
+
+    /// <inheritdoc cref="Publisher.Neighbors"/>
+    public INeighbors? Neighbors => _publisher.Neighbors;
 
     /// <summary>Whether the worker has a whole anchor. It has none before its first step, while it copies one, and after the run.</summary>
     public bool HasAnchor => _hasWholeAnchor;
@@ -203,7 +212,7 @@ internal sealed class MethodRunner
         if (round.Count == 0)
             return;
         _schedule.Begin(round, _publisher.Budget);
-        if (_parts.Policies.HasJumped)
+        if (_policies.HasJumped)
             _filter.Suspect(ChangeFilter.Self);
     }
 
@@ -216,7 +225,7 @@ internal sealed class MethodRunner
         if (_hasWholeAnchor)
             SendLedger();
         if (_schedule.IsBehind && Workers > 1)
-            _parts.Context.Log.Visible.Once("rare visits")?.VisitsAreRare(StepsPerVisit, _method.VisitInterval);
+            _context.Log.Visible.Once("rare visits")?.VisitsAreRare(StepsPerVisit, _method.VisitInterval);
         _cycles.CountVisits(round.Count);
     }
 
@@ -227,7 +236,7 @@ internal sealed class MethodRunner
         DiscardedUpdate? discarded = Interlocked.Exchange(ref _discarded, null);
         if (discarded is null)
             return;
-        _parts.Context.Log.Visible.Sometimes("own updates")?.OwnUpdatesDiscarded(discarded.Tensor, DecisionLog.Times(discarded.TimesUsual));
+        _context.Log.Visible.Sometimes("own updates")?.OwnUpdatesDiscarded(discarded.Tensor, DecisionLog.Times(discarded.TimesUsual));
     }
 
     /// <summary>Applies the pending changes of a block to the live model, and visits it if that is due.</summary>
@@ -321,7 +330,7 @@ internal sealed class MethodRunner
                     continue;
                 WeightBlock block = Select(index, ChangeFilter.Self);
                 block.Steps = steps;
-                block.Budget = budget * block.Length / _parts.Replica.Layout.Elements;
+                block.Budget = budget * block.Length / _elements;
                 CallVisit(block, block.RestoreResidual());
             }
         }
@@ -335,7 +344,7 @@ internal sealed class MethodRunner
     /// <param name="messages">The part of the packet after its status.</param>
     public Reception Receive(ulong origin, WireReader messages)
     {
-        string peer = _parts.Context.NameOf(origin);
+        string peer = _context.NameOf(origin);
         int generation = _generation;
         var reception = new Reception(IsApplied: _hasWholeAnchor);
         bool hasAnswered = false;

@@ -1,3 +1,5 @@
+using Dpwa.Execution;
+using Dpwa.Policies;
 using Dpwa.Progress;
 using Dpwa.Reconciliation;
 using Dpwa.Transport;
@@ -9,7 +11,7 @@ namespace Dpwa.Methods.OneWay;
 /// Such a run reads no sample again, and a weight that has settled in those steps is never sent again. So the two workers meet as after
 /// a long outage: the one with less work copies the other's model, unless that takes more steps than it has missed.
 /// </remarks>
-internal sealed class MissedStart(MethodParts parts)
+internal sealed class MissedStart(WorkerContext context, WorkerPolicies policies)
 {
     /// <summary>The number of a peer's packets after which this worker goes on with its gap.</summary>
     private const int MaxPackets = 256;
@@ -42,7 +44,7 @@ internal sealed class MissedStart(MethodParts parts)
     /// <summary>Returns the action for a packet that would otherwise be applied.</summary>
     public ExchangeAction Decide(Ledger own, in ModelInfo theirs, Ledger peer, INeighbors neighbors)
     {
-        if (parts.Context.Options.Bootstrap == BootstrapSource.None)
+        if (context.Options.Bootstrap == BootstrapSource.None)
             return ExchangeAction.Average;
         bool hasPlan = own.Plan.Exists || peer.Plan.Exists;
         if (hasPlan || theirs.NewSteps.Count == 0)
@@ -54,16 +56,16 @@ internal sealed class MissedStart(MethodParts parts)
 
         // Until the link has been measured, the cost of a copy is unknown, and packets are ignored. A packet that only some workers
         // applied would leave their anchors different, even after its sender has copied one of them.
-        double bytesPerStep = parts.BytesPerStep(neighbors);
+        double bytesPerStep = neighbors.UsualRate() * policies.StepTime.TotalSeconds;
         if (bytesPerStep == 0 && gap.Packets <= PacketsToMeasure)
             return ExchangeAction.KeepOwn;
-        if (parts.Replica.Layout.PayloadLength > gap.MissedSteps * bytesPerStep)
+        if (context.PayloadBytes > gap.MissedSteps * bytesPerStep)
             return ExchangeAction.Average;
 
         ExchangeAction action = Reunion.DecideOneWay(own, peer, gap.Packets);
         if (action != ExchangeAction.KeepOwn)
             return action;
-        bool breaksTie = gap.Packets > PacketsOfTie && parts.Context.Id < theirs.Sender;
+        bool breaksTie = gap.Packets > PacketsOfTie && context.Id < theirs.Sender;
         return breaksTie ? ExchangeAction.Average : ExchangeAction.KeepOwn;
     }
 

@@ -3,25 +3,27 @@ using Dpwa.Peers;
 using Dpwa.Policies;
 using Dpwa.Progress;
 using Dpwa.Reconciliation;
+using Dpwa.Replication;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 
 /// <summary>
-/// Handles each packet that arrives for a <see cref="OneWayHost"/>: it applies the packet, ignores it, or starts to copy a peer's
+/// Handles each packet that arrives for a <see cref="OneWayMethod"/>: it applies the packet, ignores it, or starts to copy a peer's
 /// model. The threads of the streams call it, concurrently with the training thread.
 /// </summary>
 internal sealed class PacketReceiver(
-    MethodParts parts, MethodRunner runner, AnchorDownload download, CopyDecision copies, MissedStart start, PeerPresence presence)
+    WorkerContext context, ReplicaHistory history, WorkerPolicies policies, DecisionLog decisions, StepResults results,
+    MethodRunner runner, AnchorDownload download, CopyDecision copies, MissedStart start, PeerPresence presence)
 {
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
     /// <inheritdoc cref="OneWayMethod.RequiresCommonModel"/>
     public required bool RequiresCommonModel { get; init; }
 
-    /// <summary>Returns the links to the peers; null if this worker no longer trains.</summary>
-    public required Func<INeighbors?> NeighborsInTraining { get; init; }
+    /// <summary>The links to the peers; null if this worker no longer trains.</summary>
+    private INeighbors? NeighborsInTraining => download.HasTrainingEnded ? null : runner.Neighbors;
 
     /// <summary>Handles a packet. Returns false if it is malformed.</summary>
     /// <param name="origin">The worker that has created it.</param>
@@ -40,7 +42,7 @@ internal sealed class PacketReceiver(
             if (download.TryReceive(theirs, ledger, messages) is { } inCopy)
                 return !inCopy.IsMalformed;
 
-            ModelInfo own = parts.Policies.Annotate(parts.History.Info, parts.History.Step);
+            ModelInfo own = policies.Annotate(history.Info, history.Step);
             if (download.IsModelLost)
                 download.Begin(neighbor);
 
@@ -61,13 +63,23 @@ internal sealed class PacketReceiver(
         }
     }
 
+    /// <summary>
+    /// Sends the ledger again when a stream opens after the last step. A peer that has missed this worker's last packet would
+    /// otherwise train on samples that have already been read.
+    /// </summary>
+    public void StreamOpened()
+    {
+        if (download.HasTrainingEnded)
+            runner.SendLedger();
+    }
+
     private ExchangeAction Decide(in ModelInfo own, in ModelInfo theirs, Ledger ledger)
     {
         if (!runner.HasAnchor || LoadIsolation.KeepsApart(own, theirs))
             return ExchangeAction.KeepOwn;
         if (!RequiresCommonModel)
             return ExchangeAction.Average;
-        return copies.Decide(own, theirs, ledger, NeighborsInTraining());
+        return copies.Decide(own, theirs, ledger, NeighborsInTraining);
     }
 
     /// <summary>Counts the work in a packet that the method has received, and reports the verdict of the outlier filter.</summary>
@@ -75,30 +87,30 @@ internal sealed class PacketReceiver(
     {
         if (reception.IsApplied)
         {
-            if (NeighborsInTraining() is { } neighbors)
+            if (NeighborsInTraining is { } neighbors)
                 copies.Applied(neighbors);
-            parts.History.Received(theirs, ledger, runner.Workers);
-            parts.Policies.Averaged(theirs, peerStep: null);
-            parts.Results.Received(theirs, bytes);
-            parts.Context.Peers.Record(theirs.Sender)?.MetInStep = parts.History.Step;
+            history.Received(theirs, ledger, runner.Workers);
+            policies.Averaged(theirs, peerStep: null);
+            results.Received(theirs, bytes);
+            context.Peers.Record(theirs.Sender)?.MetInStep = history.Step;
         }
 
         // A diverging peer has all of its own updates, but its model must not count as the most complete one.
         if (reception.IsSuspect)
         {
-            parts.History.Peers.Remove(theirs.Sender);
+            history.Peers.Remove(theirs.Sender);
             start.Distrust(theirs);
         }
         else if (reception.IsApplied)
         {
-            parts.History.Peers.Set(theirs.Sender, ledger, parts.History.Step);
+            history.Peers.Set(theirs.Sender, ledger, history.Step);
         }
 
         // A diverging peer has outliers only in some packets, and stays reported as rejected in between.
         if (reception.TimesUsual > 0 || (reception.IsApplied && !reception.IsSuspect))
         {
             var result = new CommitResult(reception.IsApplied ? CommitOutcome.Applied : CommitOutcome.Rejected, reception.TimesUsual);
-            parts.Decisions.Exchanged(new(ExchangeAction.Average), own, theirs, result);
+            decisions.Exchanged(new(ExchangeAction.Average), own, theirs, result);
         }
     }
 }

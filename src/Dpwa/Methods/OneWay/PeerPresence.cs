@@ -1,17 +1,18 @@
 using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Reconciliation;
+using Dpwa.Replication;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods.OneWay;
 
-/// <summary>Tracks whether peers are there to receive this worker's updates. <see cref="OneWayHost"/> calls it after each step.</summary>
+/// <summary>Tracks whether peers are there to receive this worker's updates. The training thread calls it after each step.</summary>
 /// <remarks>
 /// A shared anchor publishes each update only once. So updates are held back while the peers connect, and during a short outage.
 /// After a longer one, the anchor follows the weights without publishing them, and becomes <i>private</i>: it has progress that
 /// the peers' anchors lack, which the final merge must know.
 /// </remarks>
-internal sealed class PeerPresence(MethodParts parts, MethodRunner runner, bool sharesAnchor)
+internal sealed class PeerPresence(WorkerContext context, ReplicaHistory history, MethodRunner runner, bool sharesAnchor)
 {
     /// <summary>The steps after which the workers have published as many values as the model has, so that anchors agree again.</summary>
     public const int StepsToMix = 50;
@@ -35,12 +36,12 @@ internal sealed class PeerPresence(MethodParts parts, MethodRunner runner, bool 
     public bool IsAnchorPrivate { get; private set; }
 
     /// <summary>Whether so many of the recent steps had no peers that the anchor may differ from theirs.</summary>
-    public bool WasAlone => _stepsAlone >= Math.Min(Staleness.FewSteps, parts.History.Step / 2);
+    public bool WasAlone => _stepsAlone >= Math.Min(Staleness.FewSteps, history.Step / 2);
 
     /// <summary>Lets a shared anchor wait for <see cref="MaxOutageSteps"/> from now on, if no peer is connected.</summary>
     public void ExpectPeers()
     {
-        bool waitsInOutage = sharesAnchor && parts.Context.Options.OutageTimeout > TimeSpan.Zero;
+        bool waitsInOutage = sharesAnchor && context.Options.OutageTimeout > TimeSpan.Zero;
         runner.OutageSteps = waitsInOutage ? MaxOutageSteps : 0;
     }
 
@@ -50,7 +51,7 @@ internal sealed class PeerPresence(MethodParts parts, MethodRunner runner, bool 
         runner.IsConnecting = sharesAnchor;
         _hasReceived = false;
         _stepsSinceFirstPacket = 0;
-        _openedAt = parts.Context.Now;
+        _openedAt = context.Now;
     }
 
     /// <summary>Records a valid packet. Any thread may call it.</summary>
@@ -97,21 +98,20 @@ internal sealed class PeerPresence(MethodParts parts, MethodRunner runner, bool 
             return;
         runner.OutageSteps--;
         if (runner.OutageSteps == 0)
-            parts.Context.Log.TrainsAlone(MaxOutageSteps);
+            context.Log.TrainsAlone(MaxOutageSteps);
     }
 
     /// <summary>Returns true if the first updates are still held back, because some peers would miss them.</summary>
     private bool AwaitsPeers(INeighbors? neighbors)
     {
-        WorkerContext context = parts.Context;
         if (context.Peers.Count == 0)
             return false;
-        if (parts.History.Step >= MaxOutageSteps || context.Now >= _openedAt + 2 * context.Options.Timeout)
+        if (history.Step >= MaxOutageSteps || context.Now >= _openedAt + 2 * context.Options.Timeout)
             return false;
 
         // A peer that comes later may copy the anchor, which must then have this worker's progress.
         if (runner.Workers == 1)
-            return parts.History.Step < Staleness.FewSteps;
+            return history.Step < Staleness.FewSteps;
 
         // A peer that is still joining has its streams, but drops all packets.
         if (_stepsSinceFirstPacket == 0)
@@ -125,6 +125,6 @@ internal sealed class PeerPresence(MethodParts parts, MethodRunner runner, bool 
     {
         if (neighbors is null)
             return false;
-        return runner.Workers > parts.Context.Peers.Count && parts.Context.Peers.Ids.All(neighbors.SendsTo);
+        return runner.Workers > context.Peers.Count && context.Peers.Ids.All(neighbors.SendsTo);
     }
 }

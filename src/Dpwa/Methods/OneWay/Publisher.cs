@@ -1,5 +1,8 @@
+using Dpwa.Execution;
 using Dpwa.Peers;
+using Dpwa.Policies;
 using Dpwa.Progress;
+using Dpwa.Replication;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
@@ -12,7 +15,8 @@ namespace Dpwa.Methods.OneWay;
 /// <see cref="MethodRunner"/> ends a <i>round</i>, the visits of one step. Visits run on several threads, so a lock guards
 /// the packets.
 /// </remarks>
-internal sealed class Publisher(MethodParts parts)
+internal sealed class Publisher(
+    WorkerContext context, ReplicaHistory history, WorkerPolicies policies, LiveModel live, PeerContacts contacts)
 {
     /// <summary>The size at which a packet is sent although its step has more messages.</summary>
     private const int FullPacketBytes = Frame.MaxContent / 4;
@@ -64,7 +68,7 @@ internal sealed class Publisher(MethodParts parts)
     public double Budget => Math.Max(0, (Neighbors?.Budget(Interval) ?? 0) - _overhead);
 
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
-    private TimeSpan Interval => parts.Policies.StepTime * Math.Clamp(parts.History.Step - _stepOfLastRound, 1, 1000);
+    private TimeSpan Interval => policies.StepTime * Math.Clamp(history.Step - _stepOfLastRound, 1, 1000);
 
     public void ToAll(int block, ReadOnlySpan<byte> message)
     {
@@ -119,7 +123,7 @@ internal sealed class Publisher(MethodParts parts)
             double seconds = Interval.TotalSeconds;
             if (seconds > 0)
                 Rate += RateSmoothing * (_bytesInRound / seconds - Rate);
-            _stepOfLastRound = parts.History.Step;
+            _stepOfLastRound = history.Step;
             _bytesInRound = 0;
         }
     }
@@ -161,10 +165,10 @@ internal sealed class Publisher(MethodParts parts)
 
     private ulong DrawPeer()
     {
-        ulong exchange = parts.Contacts.NextExchange();
-        for (int tries = 0; tries < parts.Context.Peers.Count; tries++)
+        ulong exchange = contacts.NextExchange();
+        for (int tries = 0; tries < context.Peers.Count; tries++)
         {
-            PeerRecord? peer = parts.Contacts.Draw(exchange, out _);
+            PeerRecord? peer = contacts.Draw(exchange, out _);
             if (peer is null)
                 break;
             if (IsConnected(peer.Id))
@@ -176,10 +180,10 @@ internal sealed class Publisher(MethodParts parts)
 
     private void Begin(Packet packet)
     {
-        ModelInfo status = parts.Policies.Annotate(parts.History.Info, parts.History.Step);
-        status = status with { NewSteps = parts.History.FillPacketLedger(_ledger, hasUpdates: Workers > 1 && !IsConnecting) };
+        ModelInfo status = policies.Annotate(history.Info, history.Step);
+        status = status with { NewSteps = history.FillPacketLedger(_ledger, hasUpdates: Workers > 1 && !IsConnecting) };
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(_ledger)));
-        PacketFormat.WriteStatus(ref writer, status with { Loss = parts.Live.Loss, IsFirstPacket = _sentTo != Neighbors }, _ledger);
+        PacketFormat.WriteStatus(ref writer, status with { Loss = live.Loss, IsFirstPacket = _sentTo != Neighbors }, _ledger);
         _sentTo = Neighbors;
         packet.Length = writer.Length;
         _overhead = Frame.HeaderSize + writer.Length;

@@ -1,4 +1,6 @@
 using System.Runtime.InteropServices;
+using Dpwa.Execution;
+using Dpwa.Policies;
 using Dpwa.Tensors;
 using Dpwa.Tensors.Staging;
 
@@ -18,7 +20,8 @@ internal sealed class VisitJob : IDeviceJob
     /// <summary>The number of jobs that take turns, and so the distance between two buffers of one job.</summary>
     private const int JobCount = 2;
 
-    private readonly MethodParts _parts;
+    private readonly WorkerContext _context;
+    private readonly WorkerPolicies _policies;
     private readonly IDeviceQueue _device;
     private readonly MethodRunner _runner;
     private readonly WeightSampler _samples;
@@ -49,23 +52,27 @@ internal sealed class VisitJob : IDeviceJob
     /// <summary>The place for the next updates.</summary>
     private (int Buffer, int Offset) _nextUpdate;
 
-    private VisitJob(MethodParts parts, IDeviceQueue device, MethodRunner runner, SharedState shared, int index)
+    private VisitJob(
+        WorkerContext context, WorkerPolicies policies, WeightSampler samples, IDeviceQueue device, MethodRunner runner,
+        SharedState shared, int index)
     {
-        _parts = parts;
+        _context = context;
+        _policies = policies;
         _device = device;
         _runner = runner;
         _shared = shared;
         _blockBuffer = index;
-        _samples = parts.Live.Samples;
+        _samples = samples;
         _blocks = runner.Blocks;
         _samplesBefore = _samples.Transfers(_blockBuffer, offset: 0);
         _samplesAfter = _samples.Transfers(_blockBuffer, _samples.Bytes);
     }
 
-    public static IDeviceJob[] CreatePair(MethodParts parts, IDeviceQueue device, MethodRunner runner)
+    public static IDeviceJob[] CreatePair(
+        WorkerContext context, WorkerPolicies policies, WeightSampler samples, IDeviceQueue device, MethodRunner runner)
     {
         var shared = new SharedState(new bool[runner.Blocks.Length]);
-        return [new VisitJob(parts, device, runner, shared, index: 0), new VisitJob(parts, device, runner, shared, index: 1)];
+        return [.. Enumerable.Range(0, JobCount).Select(index => new VisitJob(context, policies, samples, device, runner, shared, index))];
     }
 
     public void Prepare()
@@ -80,7 +87,7 @@ internal sealed class VisitJob : IDeviceJob
         _transfers.AddRange(_updates);
         _transfers.AddRange(_samplesAfter);
         _blockBufferUsed = 2 * _samples.Bytes;
-        _runner.PlanRound(_round, MaxShare * _parts.Policies.StepTime, TryRead);
+        _runner.PlanRound(_round, MaxShare * _policies.StepTime, TryRead);
     }
 
     public ReadOnlySpan<DeviceTransfer> Begin()
@@ -91,14 +98,14 @@ internal sealed class VisitJob : IDeviceJob
 
     public void Complete()
     {
-        TimeSpan began = _parts.Context.Now;
+        TimeSpan began = _context.Now;
         double step = _samples.RecordStep(_device.Buffer(_blockBuffer));
         if (!double.IsFinite(step))
             _runner.HasFoundNotFinite = true;
         _samples.RecordCorrection(_device.Buffer(_blockBuffer)[_samples.Bytes..]);
         _runner.BeginRound(_round);
         _runner.LockStripes.ForEach(_round, at => _runner.VisitCopy(_round[at], BytesInBuffer(_round[at], _offsets[at])));
-        _runner.EndRound(_round, _parts.Context.Now - began);
+        _runner.EndRound(_round, _context.Now - began);
         Drop(isLost: false);
     }
 
@@ -135,9 +142,9 @@ internal sealed class VisitJob : IDeviceJob
     {
         (long before, TimeSpan since) = _shared.Counted;
         long updates = _runner.Updates;
-        TimeSpan now = _parts.Context.Now;
+        TimeSpan now = _context.Now;
         _shared.Counted = (updates, now);
-        double share = double.MinNumber(1, _parts.Policies.StepTime / (now - since));
+        double share = double.MinNumber(1, _policies.StepTime / (now - since));
         _shared.BytesPerStep = (_shared.BytesPerStep + share * (updates - before) * IndexUpdate.Size) / 2;
 
         // Each job also needs its one buffer for whole blocks.

@@ -8,6 +8,7 @@ using Dpwa.Progress;
 using Dpwa.Reconciliation;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
+using Dpwa.Transport;
 
 namespace Dpwa.Methods.Pull;
 
@@ -22,8 +23,14 @@ namespace Dpwa.Methods.Pull;
 /// </remarks>
 internal sealed class PullMethod : IMethod, IExchange
 {
-    private readonly MethodParts _parts;
     private readonly WorkerContext _context;
+    private readonly ITransport _transport;
+    private readonly Replica _replica;
+    private readonly LiveModel _live;
+    private readonly ModelComparison _comparison;
+    private readonly DecisionLog _decisions;
+    private readonly StepResults _results;
+    private readonly LocalSteps _steps;
     private readonly MixingFactor _factor;
     private readonly SnapshotClient _client;
     private readonly Ledger _own = new();
@@ -33,17 +40,22 @@ internal sealed class PullMethod : IMethod, IExchange
     private IncomingPayload? _fetched;
     private (ModelInfo Info, TimeSpan AskedAt) _response;
 
-    public PullMethod(MethodParts parts)
+    public PullMethod(
+        WorkerContext context, ITransport transport, Replica replica, LiveModel live, ModelComparison comparison, DecisionLog decisions,
+        StepResults results, LocalSteps steps, Func<IExchange, StepExchange> createExchange)
     {
-        _parts = parts;
-        _context = parts.Context;
-        _factor = new(parts.Context, parts.History);
-        _client = new(parts.Transport, parts.Replica);
-        Exchange = new(parts.Context, parts.Transport, this, parts.Contacts, parts.ExchangeEnded);
+        _context = context;
+        _transport = transport;
+        _replica = replica;
+        _live = live;
+        _comparison = comparison;
+        _decisions = decisions;
+        _results = results;
+        _steps = steps;
+        _factor = new MixingFactor(context, replica.History);
+        _client = new SnapshotClient(transport, replica);
+        Exchange = createExchange(this);
         _hasExchanged = () => !Exchange.IsUnderWay;
-
-        // Each peer gets the snapshot of the step in which it asks.
-        parts.Server.MaxVersions = int.MaxValue;
     }
 
     public string Name => GossipMethods.Pull;
@@ -57,12 +69,12 @@ internal sealed class PullMethod : IMethod, IExchange
     public void BeginStep(double loss)
     {
         bool isUsable = _factor.ProblemOf(loss) is null;
-        bool publishes = _parts.Steps.ExchangesNext;
-        bool exchanges = _parts.Steps.Begin();
+        bool publishes = _steps.ExchangesNext;
+        bool exchanges = _steps.Begin();
 
         // Without a valid loss, send the largest one, so that peers give these parameters almost no weight.
         if (publishes)
-            _parts.Live.PublishCopy(isUsable ? loss : _parts.Replica.Newest?.Loss ?? double.MaxValue);
+            _live.PublishCopy(isUsable ? loss : _replica.Newest?.Loss ?? double.MaxValue);
         if (exchanges && isUsable)
             Exchange.Begin();
     }
@@ -70,7 +82,7 @@ internal sealed class PullMethod : IMethod, IExchange
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Failure> ExchangeAsync(PeerRecord peer)
     {
-        Failure failure = await _parts.Transport.ShareMemoryAsync(peer).ConfigureAwait(false);
+        Failure failure = await _transport.ShareMemoryAsync(peer).ConfigureAwait(false);
         if (failure.Exists)
             return failure;
         TimeSpan asked = _context.Now;
@@ -94,18 +106,16 @@ internal sealed class PullMethod : IMethod, IExchange
             return null;
         if (_factor.ProblemOf(loss) is { } problem)
             return StepResults.Nothing(UpdateOutcome.Skipped, problem);
-        UpdateResult earlier = _parts.Results.Take(StepResults.Nothing());
+        UpdateResult earlier = _results.Take(StepResults.Nothing());
         using IncomingPayload? theirs = Interlocked.Exchange(ref _fetched, null);
         return theirs is null ? earlier : Mix(theirs, _response.Info, loss);
     }
 
-    public LateJoin BeginJoin() => _parts.NewLateJoin();
-
-    public void TakeJoinedModel() => _parts.Live.Sync();
+    public void TakeJoinedModel() => _live.Sync();
 
     public LastModel? TryFinish()
     {
-        SyncResult result = _parts.Live.PublishCopy(_parts.Live.Loss);
+        SyncResult result = _live.PublishCopy(_live.Loss);
         if (!result.IsFinite)
             return LastModel.NotFinite;
         return result.IsPublished ? LastModel.StopsGossiping : null;
@@ -121,17 +131,17 @@ internal sealed class PullMethod : IMethod, IExchange
     /// <summary>Averages the models. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>, where c_j is that of the peer's model.</summary>
     private UpdateResult Mix(IncomingPayload model, in ModelInfo theirs, double loss)
     {
-        UpdateResult result = _parts.Results.Of(theirs, factor: 0, _response.AskedAt, model.Length);
+        UpdateResult result = _results.Of(theirs, factor: 0, _response.AskedAt, model.Length);
         if (_factor.Compute(theirs, result.Age, loss, out double a) is { } unusable)
-            return _parts.Results.Rejection(theirs, $"the parameters of {result.Peer} are not averaged: {unusable}");
+            return _results.Rejection(theirs, $"the parameters of {result.Peer} are not averaged: {unusable}");
 
-        ModelInfo own = _parts.History.Info;
+        ModelInfo own = _replica.History.Info;
         ExchangeAction action =
-            _parts.Comparison.Decide(own.Version, _parts.History.LiveLedger(_own), theirs, _client.Ledger, allowsLag: true);
+            _comparison.Decide(own.Version, _replica.History.LiveLedger(_own), theirs, _client.Ledger, allowsLag: true);
         ExchangePlan plan = action == ExchangeAction.Average ? new(ExchangeAction.Mix) { Factor = a } : new(action);
-        _parts.History.Pulled(plan, theirs, _client.Ledger);
-        _parts.Decisions.Met(plan.Action, own, theirs, DiscardedSteps.Of(_own, _client.Ledger));
-        _parts.Live.Mix(model, model.Range, plan.Factor);
+        _replica.History.Pulled(plan, theirs, _client.Ledger);
+        _decisions.Met(plan.Action, own, theirs, DiscardedSteps.Of(_own, _client.Ledger));
+        _live.Mix(model, model.Range, plan.Factor);
         return result with { Factor = plan.Factor };
     }
 }

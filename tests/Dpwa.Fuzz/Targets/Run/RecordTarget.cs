@@ -34,9 +34,10 @@ internal sealed class RecordTarget : FuzzTarget
         var record = new MembershipTable(new("w2", 1) { Incarnation = 2, Stage = RunStage.Finished });
         record.Merge(theirs);
         record.Tick();
-        EndRules.Next(record.ToView(), (EndEvent)(input.Length % Enum.GetValues<EndEvent>().Length));
+        EndRules.Next(
+            MergeView.Of(record.ToSnapshot(), awaitsSuspects: true), (EndEvent)(input.Length % Enum.GetValues<EndEvent>().Length));
         FinalModel? final = theirs.Entries.Select(one => one.Entry.Announced).FirstOrDefault();
-        RunSummary summary = Summaries.Of(record.ToView(), ["w1", "w2"], new(), final, endedBy: null, TimeSpan.FromMinutes(1));
+        RunSummary summary = Summaries.Of(record.ToSnapshot(), ["w1", "w2"], new(), final, endedBy: null, TimeSpan.FromMinutes(1));
         ForPeople.Check(summary.ToString(), lines: true, longest: 2000 + 4 * input.Length);
 
         byte[] own = MembershipFormat.Encode(record.ToMessage());

@@ -66,7 +66,7 @@ internal sealed class MergeChecker(Evidence evidence)
     /// <summary>Returns how far the mean may be off in each value, because residuals are quantized and anchors differ.</summary>
     private double[] ErrorOfResiduals(int worker, int[] included, double[][] models)
     {
-        int saver = evidence.Cluster[worker].Worker.Model!.End!.Announcement!.Rank;
+        int saver = evidence.Cluster[worker].Worker.Sessions.Current.State.RunEnd!.Announcement!.Rank;
 
         // A saver that is left out, or says that it has missed updates, has copied one of the others.
         bool hasCopied = !included.Contains(saver) || evidence.Plan.Logs.Of(nameof(LogMessages.MergeStartsFromPeer)).Length > 0;
@@ -112,7 +112,7 @@ internal sealed class MergeChecker(Evidence evidence)
         return error;
 
         Residual? ResidualOf(int one) =>
-            evidence.Cluster[one].Worker.Model!.End!.Own.Residual is { IsPrivate: false } found ? found : null;
+            evidence.Cluster[one].Worker.Sessions.Current.State.RunEnd!.Own.Residual is { IsPrivate: false } found ? found : null;
     }
 
     private void IsMean(double[][] models, double[] merged, double[] error)

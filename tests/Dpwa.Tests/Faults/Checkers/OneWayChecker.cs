@@ -49,9 +49,9 @@ internal sealed class OneWayChecker : OneWayMethod
     /// <summary>The anchor of a worker that has one.</summary>
     public double[] Anchor => _values.Of(_node.Worker.Model!.Parts.Replica.Newest!);
 
-    private MethodRunner Runner => RunnerOf(_host);
+    private MethodRunner Runner => _host.Runner;
 
-    private bool IsDownloading => DownloadOf(_host).IsActive;
+    private bool IsDownloading => _host.Download.IsActive;
 
     private ModelInfo Status =>
         _node.Worker.Model!.Parts.Policies.Annotate(_node.Worker.History.Info, _node.Worker.History.Step);
@@ -272,12 +272,6 @@ internal sealed class OneWayChecker : OneWayMethod
 
         _largestValue = Math.Max(_largestValue, ModelValues.Largest(anchor));
     }
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_runner")]
-    private static extern ref MethodRunner RunnerOf(OneWayHost host);
-
-    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_download")]
-    private static extern ref AnchorDownload DownloadOf(OneWayHost host);
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_method")]
     private static extern ref OneWayMethod MethodOf(MethodRunner runner);

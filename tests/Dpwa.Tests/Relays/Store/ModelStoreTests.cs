@@ -300,7 +300,7 @@ public sealed class ModelStoreTests
         fleet.RunUntil(() => fleet.Saved.IsFinal);
 
         Array.Fill(saver.Weights, 7);
-        saver.Dpwa.Worker.Steps.Merge.KeepFinalModel();
+        saver.Dpwa.Worker.Ended?.KeepFinalModel();
         Array.Fill(saver.Weights, 8);
         fleet.RunUntil(() => saver.Dpwa.Worker.TryLinger(TimeSpan.Zero));
 

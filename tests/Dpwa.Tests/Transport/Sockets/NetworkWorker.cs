@@ -46,7 +46,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
             self, options, new PeerList(options.Workers), new Random(1), NameHash.Of(name), _host, new(new RecordingLogs()));
         _worker = new(endpoint, new(), new ThreadWaiter());
         _parts = _worker.Bind(_model, memory: null);
-        _trainer = new StepCoordinator(_worker);
+        _trainer = new TrainerWiring(_worker).CreateSteps();
         if (_parts.Method is AdPsgdMethod)
             _parts.Parts.Replica.Committing = (_, _, _, _) => Interlocked.Increment(ref _exchanges);
         _model.Values().Fill(value);

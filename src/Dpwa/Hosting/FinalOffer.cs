@@ -1,0 +1,106 @@
+using Dpwa.Execution;
+using Dpwa.Membership;
+using Dpwa.Methods;
+using Dpwa.Monitoring;
+using Dpwa.Relays;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
+using Dpwa.Transport;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Hosting;
+
+/// <summary>Offers the result of a final merge to the relay that keeps the run. The saver stays until that has it, or stalls.</summary>
+internal sealed class FinalOffer(
+    WorkerContext context, Heartbeats heartbeats, Replica replica, LiveModel live, SnapshotServer server, RendezvousSessions? relays)
+{
+    /// <summary>The time for which the saver waits without progress. A relay may be restarting, or writing a large file.</summary>
+    private static readonly TimeSpan MaxStall = TimeSpan.FromMinutes(1);
+
+    private volatile FinalModel? _final;
+    private volatile bool _isInterrupted;
+    private TimeSpan? _progressedAt;
+
+    /// <summary>The description of the result; null if there is none, or it has been withdrawn.</summary>
+    public FinalModel? Model => _final;
+
+    /// <summary>The offer; null unless this worker has the result as the saver.</summary>
+    public ModelOffer? Offer
+    {
+        get
+        {
+            WorkerEntry self = heartbeats.View.Self;
+            bool isSaver = self.HoldsModel && self.Stage is RunStage.Saver or RunStage.Resigned;
+            return isSaver && _final is { } final ? OfferOfMean(final, self.Rank) : null;
+        }
+    }
+
+    /// <summary>The weights that are offered.</summary>
+    public Snapshot? Weights => server.Returned ?? replica.Newest;
+
+    /// <summary>The model that the relay has saved; null if no relay keeps the run.</summary>
+    public ModelOffer? SavedByRelay => relays?.Saved;
+
+    /// <summary>Sets the result of the merge. Unless it is final, other workers may continue from it.</summary>
+    public void Set(FinalModel? final, bool isFinal)
+    {
+        _isInterrupted = !isFinal;
+        _final = final;
+        _progressedAt = null;
+        server.Returned = null;
+    }
+
+    /// <summary>Ends the offer, because the worker trains again.</summary>
+    public void Withdraw() => Set(final: null, isFinal: false);
+
+    /// <summary>Offers the live weights as the final model, because a trainer may have loaded its best checkpoint.</summary>
+    public void TakeLiveModel()
+    {
+        if (!context.Options.HasToken || Offer is not { IsFinal: true })
+            return;
+        bool isOfferedAlready = server.Returned is not null || live.IsUnchanged();
+        if (isOfferedAlready)
+            return;
+
+        using IncomingPayload? spare = replica.TryRent();
+        if (spare is null || !live.TryCopyTo(spare))
+        {
+            context.Log.Visible.OffersMergedModel();
+            return;
+        }
+
+        replica.History.CopyTo(spare.Memory);
+        spare.Memory.Sequence = ulong.MaxValue;
+        spare.Memory.IsAnchor = false;
+        server.Returned = spare.Memory.Lease();
+    }
+
+    /// <summary>Returns true while the saver must stay, so that the relay can download the mean; otherwise, false.</summary>
+    /// <param name="isOutOfTime">true to wait only for a relay that can be reached.</param>
+    public bool IsAwaited(bool isOutOfTime)
+    {
+        if (Offer is not { } final || SavedByRelay is not { } kept || !final.Supersedes(kept))
+            return false;
+        if (_progressedAt is null || server.Pinned.IsDownloading(Relay.Id))
+            _progressedAt = context.Now;
+        context.Log.Visible.Once("uploads")?.StaysForRelay();
+        bool givesUp = isOutOfTime && relays?.ReachableSince is null;
+        if (context.Now < _progressedAt + MaxStall && !givesUp)
+            return true;
+        context.Log.Visible.Once("not kept")?.RelayLacksFinalModel();
+        return false;
+    }
+
+    private ModelOffer OfferOfMean(FinalModel final, int rank)
+    {
+        var offer = new ModelOffer(heartbeats.Id.Number, replica.History.ContainedSteps);
+        if (_isInterrupted)
+            return offer with { ContainedSteps = replica.History.SharedLedger(new()).StepsOfInterruptedMean, Revision = 1 };
+
+        // Each rank has two revisions: one for the mean, and a higher one for the weights from TakeLiveModel.
+        int revision = 2 * rank;
+        if (server.Returned is not null)
+            revision++;
+        return offer with { Final = final.Id, Revision = revision };
+    }
+}

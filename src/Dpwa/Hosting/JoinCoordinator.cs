@@ -1,0 +1,89 @@
+using Dpwa.Execution;
+using Dpwa.FinalMerge;
+using Dpwa.Join;
+using Dpwa.Methods;
+using Dpwa.Monitoring;
+using Dpwa.Progress;
+using Dpwa.StateTransfer;
+using Dpwa.Training;
+
+namespace Dpwa.Hosting;
+
+/// <summary>The training thread's side of a join: it probes the peers, and then waits while a model is copied.</summary>
+/// <remarks>Both run in the background. A call returns null when its <c>limit</c> expires, and the next call continues the wait.</remarks>
+internal sealed class JoinCoordinator(
+    WorkerContext context, RunSessions sessions, TrainerTasks tasks, TrainingStart start, MethodSelection methods, LiveModel live,
+    RejectionWatch rejections, RunEntry entry, PeerProbe probe, Func<MethodJoin?, string?, LateJoin> createJoin)
+{
+    /// <summary>The probe of <see cref="FindRunAsync"/>. It is no state of the worker, because it changes nothing.</summary>
+    private Task<ProbeResult>? _search;
+
+    /// <summary>Returns true if a run is under way that would admit the model and the fingerprints as they are now.</summary>
+    public async ValueTask<bool?> FindRunAsync(WaitUntil wait, TimeSpan limit)
+    {
+        Task<ProbeResult> search = _search ??= StartProbe(context.Options.Timeout);
+        if (!await wait(() => search.IsCompleted, limit).ConfigureAwait(false))
+            return null;
+
+        _search = null;
+        if ((await search.ConfigureAwait(false)).Found is not { } found)
+            return false;
+        return !entry.Experiment.ConflictsWithLivePeer(found) && entry.Experiment.RefusalBy(found) is null;
+    }
+
+    /// <summary>Copies the model of a peer that is already training; see <see cref="LateJoin.RunAsync"/>.</summary>
+    public async ValueTask<BootstrapResult?> JoinAsync(TimeSpan longest, bool isOptional, WaitUntil wait, TimeSpan limit)
+    {
+        if (sessions.Current.State is not (WorkerState.Probing or WorkerState.Joining))
+            BeginProbe(longest);
+
+        RunSession session = sessions.Current;
+        if (session.State is WorkerState.Probing(Task<ProbeResult> probing))
+        {
+            if (!await wait(() => probing.IsCompleted, limit).ConfigureAwait(false))
+                return null;
+
+            // A worker that has to give up must not download a model first, or take over any state of the run.
+            if (rejections.Find() is not null)
+            {
+                session.State = new WorkerState.Starting();
+                return default(BootstrapResult);
+            }
+
+            session.State = BeginCopy(await probing.ConfigureAwait(false), longest, isOptional);
+        }
+
+        Task<BootstrapResult> join = ((WorkerState.Joining)session.State).Join;
+        if (!await wait(() => join.IsCompleted, limit).ConfigureAwait(false))
+            return null;
+
+        BootstrapResult result = await join.ConfigureAwait(false);
+        session.State = new WorkerState.Starting();
+        session.LastSaver = null;
+        if (result.HasModel)
+            methods.Method.TakeJoinedModel();
+        return result;
+    }
+
+    private void BeginProbe(TimeSpan timeout)
+    {
+        start.Record(hasStepped: false);
+        sessions.BeginNextIfEnded();
+
+        // If the method is known, its streams connect meanwhile, so that they miss fewer messages.
+        methods.Running?.BeginJoin();
+        sessions.Current.State = new WorkerState.Probing(StartProbe(timeout));
+    }
+
+    private WorkerState.Joining BeginCopy(ProbeResult found, TimeSpan timeout, bool isOptional)
+    {
+        LateJoin join = createJoin(methods.Method.BeginJoin(), sessions.Current.LastSaver);
+        if (context.Peers.Count > 0)
+            live.PrepareDownload();
+        var afterError = new BootstrapResult { Reason = "an internal error ended the transfer" };
+        return new WorkerState.Joining(tasks.Run(() => join.RunAsync(found, timeout, isOptional), fallback: afterError));
+    }
+
+    private Task<ProbeResult> StartProbe(TimeSpan timeout) =>
+        tasks.Run(() => probe.RunAsync(timeout, entry.NeedsDescription), fallback: new ProbeResult([]));
+}

@@ -1,0 +1,78 @@
+using Dpwa.Execution;
+using Dpwa.FinalMerge;
+using Dpwa.Join;
+using Dpwa.Membership;
+using Dpwa.Methods;
+using Dpwa.Monitoring;
+using Dpwa.Progress;
+using Dpwa.Tensors;
+
+namespace Dpwa.Hosting;
+
+/// <summary>Wires the training thread's side of a worker whose model is known. It decides nothing.</summary>
+internal sealed class TrainerWiring(WorkerParts worker)
+{
+    private readonly ModelParts _model = worker.Model!;
+    private readonly MethodParts _parts = worker.Model!.Parts;
+
+    public StepCoordinator CreateSteps()
+    {
+        WorkerContext context = _parts.Context;
+        RunSessions sessions = worker.Sessions;
+        MethodSelection methods = _model.Methods;
+        var start = new TrainingStart(sessions, _parts.Replica, _parts.Live, _parts.Hashes, worker.Entry.Experiment, worker.Start);
+        var join = new JoinCoordinator(
+            context, sessions, worker.Tasks, start, methods, _parts.Live, worker.Rejections, worker.Entry, CreateProbe(), CreateJoin);
+        var merge = new MergeCoordinator(
+            context, sessions, worker.Tasks, start, methods, _parts.Replica, _parts.Live, _parts.Policies, _parts.Results, worker.Loop,
+            CreateMerging, CreateEndedRun);
+        return new StepCoordinator(
+            context, worker.Heartbeats, sessions, start, methods, _parts.Replica, _parts.Live, _parts.Server, worker.Loop)
+        {
+            Join = join,
+            Merge = merge,
+            Rescue = CreateRescue(),
+
+            // Workers often share a terminal, but only dpwa run shows their equal lines once.
+            LogsPlan = worker.Start.Launcher is not null || worker.Start.Shard.Rank == 0,
+        };
+    }
+
+    private PeerProbe CreateProbe() => new(_parts.Context, _parts.Transport, _parts.Heartbeats, worker.Addresses);
+
+    private LateJoin CreateJoin(MethodJoin? method, string? saver) => new(
+        _parts.Context, _parts.Transport, _parts.Heartbeats, _parts.History, _parts.Decisions, _parts.Entry,
+        method?.Copy ?? _parts.Transfer.CopyAsync)
+    {
+        Saver = saver,
+        RelayHasModel = worker.RelayHasModel,
+        CatchesUpWith = method?.CatchesUpWith ?? (static _ => false),
+    };
+
+    private WorkerState.Merging CreateMerging(EndRequest request)
+    {
+        WorkerContext context = _parts.Context;
+        Heartbeats heartbeats = _parts.Heartbeats;
+        RunSession session = worker.Sessions.Current;
+        var members = new MergeMembers(heartbeats, request);
+        var own = new OwnContribution(_parts.Replica, _model.Method.Residual);
+        var judge = new ProfileJudge(context, members, _parts.Replica, _parts.Comparison, _parts.Decisions);
+        var average = new FinalAverage(context, _parts.Transport, heartbeats, members, _parts.Replica, _parts.Transfer, judge, own);
+        var download = new FinalDownload(context, _parts.Transport, heartbeats, members, _parts.Transfer, _parts.Comparison);
+        var end = new RunEnd(context, heartbeats, session.Watch, _parts.History, _model.Method, own, average, download, members);
+        return new WorkerState.Merging(end, new EndReport(context, heartbeats, _parts.History, worker.Loop, session.Data, end));
+    }
+
+    private EndedRun CreateEndedRun(WorkerState.Merging merge, bool endsRun)
+    {
+        // The final model has no initial values in common with a peer's.
+        _parts.Hashes.Initial = [];
+        var offer = new FinalOffer(_parts.Context, _parts.Heartbeats, _parts.Replica, _parts.Live, _parts.Server, worker.Relays);
+        return new EndedRun(
+            _parts.Context, _parts.Heartbeats, worker.Start, worker.Waiter, worker.Watch, merge.End, merge.Report, offer, CreateRescue(),
+            endsRun);
+    }
+
+    private RescueCheckpoint CreateRescue() =>
+        new(_parts.Context, _parts.Heartbeats, _parts.Replica, _parts.Entry, worker.Start, _parts.Live.Parameters);
+}

@@ -1,0 +1,65 @@
+using Dpwa.Execution;
+using Dpwa.FinalMerge;
+using Dpwa.Join;
+using Dpwa.Monitoring;
+using Dpwa.Policies;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
+using Dpwa.Transport;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Methods.OneWay;
+
+/// <summary>Wires the parts that run a <see cref="OneWayMethod"/>. It decides nothing.</summary>
+internal static class OneWayWiring
+{
+    /// <param name="parts">The parts of the worker.</param>
+    /// <param name="method">The method.</param>
+    /// <param name="sharesAnchor">
+    /// true if all workers have nearly the same anchor. The final merge then needs only their residuals, and a copy can come from several.
+    /// </param>
+    public static OneWayHost Create(MethodParts parts, OneWayMethod method, bool sharesAnchor)
+    {
+        WorkerContext context = parts.Context;
+        Replica replica = parts.Replica;
+        ReplicaHistory history = parts.History;
+        WorkerPolicies policies = parts.Policies;
+        LiveModel live = parts.Live;
+        history.IsSparse = sharesAnchor;
+
+        var publisher = new Publisher(context, history, policies, live, parts.Contacts);
+        var runner = new MethodRunner(context, replica, policies, publisher, method, sharesAnchor);
+        var staging = new BlockStaging(context, policies, live, runner);
+        var presence = new PeerPresence(context, history, runner, sharesAnchor);
+        var start = new MissedStart(context, policies);
+        var copies = new CopyDecision(context, history, policies, parts.Comparison, parts.PlannedSteps, start, sharesAnchor);
+        var download = new AnchorDownload(
+            context, replica, history, parts.Comparison, parts.Transfer, parts.Decisions, parts.Results, parts.Entry, runner, start,
+            sharesAnchor);
+        var receiver = new PacketReceiver(
+            context, history, policies, parts.Decisions, parts.Results, runner, download, copies, start, presence)
+        {
+            RequiresCommonModel = method.RequiresCommonModel,
+        };
+
+        var owner = new StreamOwner(method.Name, receiver.Receive, Opened: receiver.StreamOpened, parts.Contacts);
+        var streams = new OneWayStreams(context, runner, presence, () => parts.CreateStreams(owner), sharesAnchor);
+        var replacement = new AnchorReplacement(
+            context, parts.Heartbeats, replica, live, policies, runner, staging, download, copies, presence, streams);
+        var end = new OneWayEnd(
+            context, parts.Heartbeats, replica, live, runner, staging, download, replacement, presence, streams, sharesAnchor);
+
+        // After a resume, the peers may take several steps to connect.
+        if (history.Step > 1 && context.Peers.Count > 0)
+            presence.ExpectPeers();
+
+        return new OneWayHost(
+            context, history, live, parts.Decisions, parts.Results, parts.Steps, runner, staging, download, replacement, copies, presence,
+            streams, end)
+        {
+            Name = method.Name,
+            Join = new MethodJoin(download.CopyAsync, peer => method.RequiresCommonModel && copies.CatchesUpWith(peer)),
+            Advice = sharesAnchor ? new FastLinkAdvice(context, parts.Heartbeats, policies) : null,
+        };
+    }
+}
