@@ -21,7 +21,7 @@ MODULES = {name_of(path): path for path in SOURCES.rglob("*.py")}
 
 
 def imports_of(node, package):
-    """Yields the modules that a syntax tree imports when it runs, including inside functions."""
+    """Yields the modules that a syntax tree imports, even in functions or only for their types."""
     if isinstance(node, ast.ImportFrom):
         base = ".".join(
             filter(
@@ -34,7 +34,7 @@ def imports_of(node, package):
         )
     elif isinstance(node, ast.Import):
         yield from (alias.name for alias in node.names)
-    elif not (isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"):
+    else:
         for child in ast.iter_child_nodes(node):
             yield from imports_of(child, package)
 
@@ -58,6 +58,8 @@ class Imports(unittest.TestCase):
         self.assertIn("dpwa._native.abi", imports["dpwa._training.core"])
         # Inside a function.
         self.assertIn("dpwa.integrations.transformers", imports["dpwa.integrations.auto"])
+        # Under TYPE_CHECKING.
+        self.assertIn("dpwa.loop", imports["dpwa"])
 
     def test_no_modules_import_each_other(self):
         graphlib.TopologicalSorter(graph()).prepare()

@@ -13,15 +13,21 @@ import json
 import os
 import shutil
 import weakref
-from typing import TYPE_CHECKING, Any, Callable, NamedTuple
+from typing import Any, Callable, NamedTuple, Protocol
 
 from . import engine
 
-if TYPE_CHECKING:
-    from .._worker.core import WorkerCore
-
 # The number of a merge that the engine in this process does not have.
 NO_MERGE = 0
+
+
+class MergedWorker(Protocol):
+    """The worker that has taken part in a merge."""
+
+    ranks: int  #: the number of processes in its island
+
+    def take_final_model(self) -> None:
+        """Computes the final model in place of a saver that has failed."""
 
 
 class MergeState(NamedTuple):
@@ -87,7 +93,7 @@ class MergeCore(NamedTuple):
 class Merge:
     """A handle to a final merge in the engine. A pickled copy keeps only its state."""
 
-    def __init__(self, worker: WorkerCore, number: int) -> None:
+    def __init__(self, worker: MergedWorker, number: int) -> None:
         # The program may keep only the result. If the worker were collected, it would close, and
         # its peers would save the model instead.
         self._worker = worker

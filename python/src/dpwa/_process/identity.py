@@ -7,13 +7,11 @@ import ctypes
 import os
 import sys
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple, Protocol
 
 from .._native import engine, library
+from ..result import MergeResult
 from . import machine
-
-if TYPE_CHECKING:
-    from .._training.core import TrainingCore
 
 # In an island, these variables describe the ranks of the island, not the workers of the run.
 TORCHRUN = (
@@ -27,7 +25,21 @@ TORCHRUN = (
     "TORCHELASTIC_ERROR_FILE",
 )
 
-_training: TrainingCore | None = None
+
+class CurrentTraining(Protocol):
+    """The part of a training that decides which process is the main one."""
+
+    @property
+    def is_main(self) -> bool: ...
+
+    @property
+    def is_main_worker(self) -> bool: ...
+
+    @property
+    def result(self) -> MergeResult | None: ...
+
+
+_training: CurrentTraining | None = None
 _is_island: bool | None = None  #: the choice made in init(), or None to detect it
 
 
@@ -183,13 +195,13 @@ def main_process_first() -> Iterator[None]:
         yield
 
 
-def set_training(training: TrainingCore) -> None:
+def set_training(training: CurrentTraining) -> None:
     """Registers the training that :func:`is_main_process` consults."""
     global _training
     _training = training
 
 
-def current_training() -> TrainingCore | None:
+def current_training() -> CurrentTraining | None:
     """Returns the training that has started last."""
     return _training
 

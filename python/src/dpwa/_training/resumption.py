@@ -13,7 +13,7 @@ import torch
 from .._native.abi import Plan
 from .._native.engine import LOGGER, tell
 from ..adapters._rollback import Checkpoint, compare, compare_neighbors
-from ..data import Feed, StreamState
+from ..data import Feed, StreamState, plan_for
 from ..data._position import Position
 from ..islands._group import current_island
 from ..schedules._schedules import Schedules
@@ -262,9 +262,9 @@ class Resumption:
     def _create_plan(self, saved_data: int | None, is_resumed: bool) -> Plan | None:
         if not self._position.has_plan:
             return None
-        plan = self._feed.create_plan(
-            self._position.known_steps, self._world_size, saved_data, is_resumed
-        )
+        steps = self._position.known_steps
+        self._feed.prepare_plan(steps, self._world_size, saved_data, is_resumed)
+        plan = plan_for(self._feed, steps or 0)
         self._plan_data = plan.data
         self._plan_length = plan.length
         return plan

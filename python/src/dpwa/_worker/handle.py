@@ -8,15 +8,22 @@ import sys
 import threading
 import weakref
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Callable, NamedTuple
+from typing import Callable, NamedTuple, Protocol
 
 from .._native import abi, engine, library
 from .._native.library import ModelTensor
-from .._native.staging import StagingCallback
+from .._native.staging import Request, StagingCallback
 from ..methods import MethodCallback, OneWayMethod
 
-if TYPE_CHECKING:
-    from .core import WorkerCore
+
+class ModelOwner(Protocol):
+    """Gives the engine access to the tensors of a model."""
+
+    def serve(self, request: Request) -> bool:
+        """Handles a request of the engine, or returns ``False`` to refuse it."""
+
+    def release_model(self) -> None:
+        """Frees the hooks, buffers and references to tensors that exchanges need."""
 
 
 class WorkerOptions(NamedTuple):
@@ -52,7 +59,7 @@ class WorkerHandle:
 
     _finalizer: weakref.finalize
 
-    def __init__(self, owner: WorkerCore, tensor_count: int) -> None:
+    def __init__(self, owner: ModelOwner, tensor_count: int) -> None:
         #: the host memory of each tensor, beginning with the exchanged ones
         self.memory = (abi.Memory * tensor_count)()
         self.staging = StagingCallback(self.memory, owner.serve)

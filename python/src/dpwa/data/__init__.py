@@ -18,6 +18,7 @@ from ._content import DataHashes, describe_samples
 from ._divide import divide, workers_per_step
 from ._feed import Feed
 from ._loaders import length_of, share_of, steps_per_epoch
+from ._plans import plan_for
 from ._streams import StreamState
 
 __all__ = [
@@ -27,6 +28,7 @@ __all__ = [
     "describe_samples",
     "divide",
     "length_of",
+    "plan_for",
     "share_of",
     "steps_per_epoch",
     "workers_per_step",

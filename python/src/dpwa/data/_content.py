@@ -13,11 +13,10 @@ from typing import Any
 from torch.utils.data import DataLoader
 
 from .._process.randomness import Generators
-from ._feed import Feed
+from ._feed import DataMode, Feed
 from ._hashes import PRIME_STRIDE, StableHash, combined, fields_of, stable_hash
 from ._loaders import data_loader_of, length_of, processes_of
 from ._orders import HASHED_INDICES, ComputedOrder
-from ._plans import DataMode
 from ._samplers import is_length_grouped, layers_of
 from ._share import Share
 

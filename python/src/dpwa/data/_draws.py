@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import collections
-from typing import TYPE_CHECKING
 
 from .._native.abi import Plan
 from .._worker.core import Drawn
 from ..islands._group import Island
 from ..worker import Worker
 from ._reader import UNKNOWN
+from ._share import Share
 from ._streams import StreamOrder
-
-if TYPE_CHECKING:
-    from ._share import Share
 
 
 class Draws:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from .._native import abi
 from .._native.abi import Plan
 from .._native.engine import LOGGER
 from .._process.identity import WorkerInfo
@@ -14,9 +16,21 @@ from ._divide import divide
 from ._draws import Draws
 from ._loaders import batch_size_of, innermost, install, share_of
 from ._orders import ComputedOrder
-from ._plans import DataMode, plan_for
 from ._share import Share
 from ._streams import StreamOrder, StreamState
+
+
+class DataMode(enum.IntEnum):
+    """How the workers of a run divide its data."""
+
+    #: All workers have the same indexed dataset, and the engine chooses their samples.
+    DIVIDED = abi.DIVIDED
+    #: All workers have the same stream, and the engine chooses their items.
+    STREAM = abi.STREAM
+    #: Each worker has its own dataset, and the length of the run is given in epochs.
+    OWN_DATA = abi.OWN_DATA
+    #: The script chooses the samples, and the engine only counts them.
+    COUNTED = abi.COUNTED
 
 
 class Feed:
@@ -24,7 +38,7 @@ class Feed:
 
     :func:`dpwa.join` or an integration creates the feed. Its methods are called in this order:
 
-    1. :meth:`create_plan` and :meth:`begin`, when the worker enters the run.
+    1. :meth:`prepare_plan` and :meth:`begin`, when the worker enters the run.
     2. :meth:`begin_pass`, before each iteration over the loader.
     3. :meth:`consume` for each batch that reaches the model, and :meth:`end_step` for each step.
     4. :meth:`end`.
@@ -176,10 +190,10 @@ class Feed:
             return True
         return self.is_common_stream and needs_position
 
-    def create_plan(
+    def prepare_plan(
         self, steps: int | None, world_size: int, saved_data: int | None, is_resumed: bool
-    ) -> Plan:
-        """Decides whether the engine chooses the samples, and returns the plan of the run.
+    ) -> None:
+        """Decides whether the engine chooses the samples. Call it before ``plan_for``.
 
         Args:
             steps: The number of global steps, or ``None`` for epochs of an unknown length.
@@ -189,7 +203,6 @@ class Feed:
             world_size, saved_data, needs_position=is_resumed or steps is None
         )
         self._drawn_share = self.share if chooses else None
-        return plan_for(self, steps or 0)
 
     def begin(self, worker: Worker, plan: Plan, stream_state: StreamState | None) -> None:
         """Declares the plan to the engine. ``stream_state`` comes from a checkpoint."""

@@ -2,33 +2,16 @@
 
 from __future__ import annotations
 
-import enum
 import math
-from typing import TYPE_CHECKING
 
 from .._native import abi
 from .._native.library import create_plan
+from ._feed import DataMode, Feed
 from ._loaders import batch_size_of, data_loader_of, innermost, length_of, prefetch_factor_of
 from ._share import Share
 
-if TYPE_CHECKING:
-    from ._feed import Feed
-
 # The plan's ``batched_items`` if it counts whole batches, and the size of the dataset is unknown.
 UNKNOWN_ITEMS = -1
-
-
-class DataMode(enum.IntEnum):
-    """How the workers of a run divide its data."""
-
-    #: All workers have the same indexed dataset, and the engine chooses their samples.
-    DIVIDED = abi.DIVIDED
-    #: All workers have the same stream, and the engine chooses their items.
-    STREAM = abi.STREAM
-    #: Each worker has its own dataset, and the length of the run is given in epochs.
-    OWN_DATA = abi.OWN_DATA
-    #: The script chooses the samples, and the engine only counts them.
-    COUNTED = abi.COUNTED
 
 
 def plan_for(feed: Feed, steps: int) -> abi.Plan:

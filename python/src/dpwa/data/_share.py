@@ -7,13 +7,23 @@ import math
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Protocol
 
 from .._process.identity import WorkerInfo
-from ._draws import Draws
+from .._worker.core import Drawn
 from ._orders import ComputedOrder, Order
 from ._reader import UNKNOWN, EndOfShard
 from ._streams import StreamOrder
+
+
+class DrawSource(Protocol):
+    """Chooses the positions of the batches in a training pass."""
+
+    def draw(self, count: int) -> Drawn | None:
+        """Returns the positions of the next batch, or ``None`` once the training has ended."""
+
+    def report_shard_length(self, length: int) -> bool:
+        """Reports the end of a stream's shard, and returns whether the last batch is taken back."""
 
 
 @dataclass(frozen=True)
@@ -89,7 +99,7 @@ class Share:
         self.seed = seed
         self.is_own = is_own
         self.epoch = 0
-        self.next_pass: Draws | None = None
+        self.next_pass: DrawSource | None = None
         if is_own:
             self._rank = 0
             self._shards = 1
@@ -151,13 +161,13 @@ class Share:
             return self._draw_items(draws, self.order)
         return self._draw_indices(draws)
 
-    def _draw_indices(self, draws: Draws) -> Iterator[list[Any]]:
+    def _draw_indices(self, draws: DrawSource) -> Iterator[list[Any]]:
         while drawn := draws.draw(self.samples_per_batch):
             yield self._padded(self.order.look_up(drawn))
         # The training has ended in the middle of this pass, which still gets its full length.
         yield from self._read_fixed_shards()
 
-    def _draw_items(self, draws: Draws, stream: StreamOrder) -> Iterator[list[Any]]:
+    def _draw_items(self, draws: DrawSource, stream: StreamOrder) -> Iterator[list[Any]]:
         while drawn := draws.draw(self.samples_per_batch):
             try:
                 items = stream.look_up(drawn)
