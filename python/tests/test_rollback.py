@@ -1,4 +1,4 @@
-"""Each way to resume shows the engine the checkpoints beside the loaded one.
+"""Each integration shows the engine the checkpoints beside the loaded one.
 
 RollbackTests.cs tests the rules.
 """
@@ -21,6 +21,7 @@ EVERY = 20
 LOST_AT = 55
 DATA = [{"labels": number} for number in range(8 * STEPS)]
 REMEDY = "start a new run from it: add '--run NAME' on every machine"
+WARNING = "has loaded a checkpoint, but replaces its weights"
 
 
 class Net(nn.Linear):
@@ -92,36 +93,18 @@ def with_lightning(net, checkpoint):
     trainer.fit(module, DataLoader(DATA, 8), ckpt_path=checkpoint)
 
 
-def with_accelerate(net, checkpoint):
-    from accelerate import Accelerator
-
-    accelerator = Accelerator(cpu=True)
-    net, optimizer = accelerator.prepare(net, torch.optim.SGD(net.parameters(), 0.01))
-    if checkpoint:
-        accelerator.load_state(checkpoint)
-    loop(net, optimizer, lambda step: accelerator.save_state(f"step_{step}"))
-
-
 def with_loop(net, checkpoint):
     optimizer = torch.optim.SGD(net.parameters(), 0.01)
     if checkpoint:
         for part, state in zip((net, optimizer), torch.load(checkpoint)):
             part.load_state_dict(state)
-    loop(
-        net,
-        optimizer,
-        lambda step: torch.save([net.state_dict(), optimizer.state_dict()], f"{step}.pt"),
-    )
-
-
-def loop(net, optimizer, save):
     loader = dpwa.join(net, optimizer, DataLoader(DATA, 8), steps=STEPS, ddp_ranks=1)
     for batch in loader:
         optimizer.zero_grad()
         net(**batch)["loss"].backward()
         optimizer.step()
         if step := loader.training.every(EVERY):
-            save(step)
+            torch.save([net.state_dict(), optimizer.state_dict()], f"{step}.pt")
     loader.finish()
 
 
@@ -148,7 +131,9 @@ class Rollback(Replacing):
         os.truncate(self.folder / part_of_newer, 0)
         os.utime(self.folder / part_of_newer, (0, 0))
         self.assertEqual("trained", self.resume(team, program, older))
-        self.assertIn(REMEDY, (self.folder / "output0").read_text())
+        output = (self.folder / "output0").read_text()
+        self.assertIn(REMEDY, output)
+        self.assertNotIn(WARNING, output)
 
     def test_trainer(self):
         self.check(with_trainer, "out/checkpoint-20", "out/checkpoint-40/trainer_state.json")
@@ -161,11 +146,15 @@ class Rollback(Replacing):
     def test_lightning(self):
         self.check(with_lightning, "out/step=20.ckpt", "out/step=40.ckpt")
 
-    def test_accelerate(self):
-        self.check(with_accelerate, "step_20", "step_40/random_states_0.pkl")
+    @markers.slow
+    def test_a_loop_is_warned_that_the_relay_replaces_its_checkpoint(self):
+        team = self.lose_run(with_loop)
 
-    def test_loop(self):
-        self.check(with_loop, "20.pt", "40.pt")
+        self.assertEqual("trained", self.resume(team, with_loop, "20.pt"))
+
+        output = (self.folder / "output0").read_text()
+        self.assertIn(WARNING, output)
+        self.assertIn(REMEDY, output)
 
     @markers.slow
     def test_save_total_limit_spares_the_checkpoint_of_a_rollback(self):

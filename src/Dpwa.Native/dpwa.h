@@ -583,7 +583,8 @@ int32_t dpwa_save(int64_t worker, const char **state);
 int32_t dpwa_load(int64_t worker, const char *state);
 
 /* Reports a complete checkpoint that lies beside the loaded one. Call it between dpwa_load and dpwa_enter. If the user has passed over a
- * newer one, dpwa_enter fails instead of taking the relay's model. */
+ * newer one, dpwa_enter fails instead of taking the relay's model. Report the loaded one itself too. Without any call, a rollback
+ * cannot be detected, so dpwa_enter warns whenever it replaces the loaded weights. */
 int32_t dpwa_compare_checkpoints(int64_t worker, const dpwa_checkpoint *loaded, const dpwa_checkpoint *other);
 
 /* Returns the status of the worker and of its peers as JSON. */

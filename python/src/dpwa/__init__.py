@@ -4,9 +4,6 @@ from importlib import import_module, metadata
 from typing import TYPE_CHECKING
 
 from ._native.engine import ConfigurationError
-
-# This installs a hook, which must see the checkpoints that are loaded before dpwa.join().
-from ._process import opened_files as _opened_files  # noqa: F401
 from ._process.identity import WorkerInfo, is_main_process, main_process_first, worker_info
 from .launch import init
 from .methods import OneWayMethod, WeightBlock

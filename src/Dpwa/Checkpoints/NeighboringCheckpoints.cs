@@ -4,7 +4,7 @@ using Dpwa.Storage;
 
 namespace Dpwa.Checkpoints;
 
-/// <summary>Finds the checkpoints beside the one that a .NET program has loaded. Python does the same for its own formats.</summary>
+/// <summary>Finds the checkpoints beside the one that a .NET program has loaded. Python does that for its frameworks.</summary>
 internal static class NeighboringCheckpoints
 {
     /// <summary>Compares a checkpoint with the files in its folder, and step-100/model with step-200/model.</summary>

@@ -128,7 +128,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         using CallGuard.Scope call = _guard.Enter();
         Runtime.ThrowIfBegun();
         RunCheckpoint.Import(state, Parts.History, Parts.Entry);
-        if (path is not null && Options.Discovery is { Gossip: not null })
+        if (path is not null)
             NeighboringCheckpoints.Compare(path, state, Entry.Rollback);
     }
 

@@ -119,7 +119,9 @@ internal sealed class JoinCopier(
     {
         bool hasCheckpoint = entry.Experiment.HasCheckpoint;
         bool relayWins = hasCheckpoint && context.Peers.IsRelay(peer.Id);
-        string advice = hasCheckpoint ? $" {RollbackCheck.Remedy}." : "";
+        RollbackCheck rollback = entry.Rollback;
+        bool mayUndoRollback = hasCheckpoint && Saver is null && (!rollback.HasCompared || rollback.IsUndoneBy(rollback.Origin));
+        string advice = hasCheckpoint && !mayUndoRollback ? $" {RollbackCheck.Remedy}." : "";
         string optimizer = own.Step > 0 ? "keeps the state of its older checkpoint" : "starts anew";
         if (orphan is { Offer.IsFinal: true })
             context.Log.Visible.FinishesFromRelay(advice);
@@ -132,7 +134,10 @@ internal sealed class JoinCopier(
         else
             decisions.Met(ExchangeAction.Adopt, own, source);
 
-        if (context.Options.HasToken && entry.Rollback.IsUndoneBy(entry.Rollback.Origin))
-            context.Log.Visible.LiveRunOverrulesCheckpoint(entry.Rollback.Choice!.Value.Loaded);
+        if (mayUndoRollback)
+        {
+            string remedy = context.Options.HasToken ? RollbackCheck.Remedy : RollbackCheck.RemedyWithoutToken;
+            context.Log.Visible.ReplacesCheckpoint(remedy);
+        }
     }
 }

@@ -27,6 +27,8 @@ internal sealed partial class RollbackCheck(WorkerContext context)
 {
     public const string Remedy = "To roll back to the checkpoint, start a new run from it: add '--run NAME' on every machine";
 
+    public const string RemedyWithoutToken = "To roll back to the checkpoint, stop all workers before you start them from it";
+
     /// <summary>The ID of the checkpoint that the program has loaded; 0 if there is none.</summary>
     private ulong _loadedId;
 
@@ -42,6 +44,9 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     /// <summary>The names of the loaded checkpoint and of the newest one; null unless the user has passed over one.</summary>
     public (string Loaded, string Newer)? Choice { get; private set; }
 
+    /// <summary>Whether the loaded checkpoint was compared with those beside it. That needs its path, which Dpwa may lack.</summary>
+    public bool HasCompared { get; private set; }
+
     /// <summary>See <see cref="CheckpointSource.Scope"/>.</summary>
     public ulong Scope => NameHash.Of(context.Options.Scope);
 
@@ -50,6 +55,7 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     {
         _loadedId = NameHash.Of(state);
         Choice = null;
+        HasCompared = false;
         _newestWork = 0;
         _isOfOtherRun = source.Scope != Scope;
         if (_isOfOtherRun)
@@ -68,6 +74,7 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     /// <summary>Compares the loaded checkpoint with one that lies beside it, and was completed at a time in UTC.</summary>
     public void Compare(FoundCheckpoint loaded, FoundCheckpoint other, DateTime writtenAt)
     {
+        HasCompared = true;
         if (other.ContainedSteps <= Math.Max(loaded.ContainedSteps, _newestWork) || !IsSameRun(loaded.Source, other.Source))
             return;
         if (NameOfLatest().IsMatch(loaded.Name) || AreNamedByRank(loaded, other))

@@ -578,9 +578,9 @@ internal static partial class LogMessages
     [LoggerMessage(
         232,
         LogLevel.Warning,
-        "The run has live workers, so this one continues from their model instead of {Checkpoint}. To roll back, stop all workers, and "
-            + "start a new run from that checkpoint with 'dpwa run --run NAME'.")]
-    public static partial void LiveRunOverrulesCheckpoint(this ILogger logger, string checkpoint);
+        "This worker has loaded a checkpoint, but replaces its weights with the run's newer model. That is expected after a restart. "
+            + "{Remedy}.")]
+    public static partial void ReplacesCheckpoint(this ILogger logger, string remedy);
 
     [LoggerMessage(
         197,

@@ -12,13 +12,13 @@ import torch
 
 from .._native.abi import Plan
 from .._native.engine import LOGGER, tell
-from ..adapters._rollback import Checkpoint, compare, compare_neighbors
 from ..data import Feed, StreamState, plan_for
 from ..data._position import Position
 from ..islands._group import current_island
 from ..schedules._schedules import Schedules
 from ..worker import Worker
 from .recipe import Recipe
+from .rollback import LoadedCheckpoint
 
 # The key in the optimizer's first parameter group. It survives load_state_dict(), even if that runs
 # before dpwa.join().
@@ -55,8 +55,7 @@ class Resumption:
     Attributes:
         clock: The global step that the loaded checkpoint showed, or 0. It may be a little ahead of
             the checkpoint's ledger.
-        neighbors: The loaded checkpoint, paired with each later one. An integration that knows them
-            sets this. With ``None``, they are searched for.
+        loaded: Set by an integration: its checkpoint, so that the engine can detect a rollback.
     """
 
     def __init__(
@@ -70,7 +69,7 @@ class Resumption:
         find_changed_frozen: Callable[[], list[str]],
     ) -> None:
         self.clock = 0.0
-        self.neighbors: list[tuple[Checkpoint, Checkpoint]] | None = None
+        self.loaded: LoadedCheckpoint | None = None
         self._worker = worker
         self._optimizer = recipe.optimizers[-1]
         self._steps_done = recipe.steps_done
@@ -186,6 +185,8 @@ class Resumption:
             self._start_without_state()
         else:
             self._continue_from(saved)
+        if self.loaded and self._world_size > 1:
+            self.loaded.report_to(self._worker)
         self._has_resumed = True
 
     def _choose(self, will_train: bool) -> SavedRun | None:
@@ -231,7 +232,6 @@ class Resumption:
         """Starts at step 0, or at ``steps_done`` if a checkpoint was written without Dpwa."""
         steps_done = self._steps_done
         plan = self._create_plan(saved_data=None, is_resumed=bool(steps_done))
-        self._compare_checkpoints(None)
         for schedule in self._schedules.all:
             schedule.require_pace()
             if steps_done:
@@ -248,7 +248,6 @@ class Resumption:
         else:
             self._worker.core.load_state(saved["worker"])
             self._warn_of_other_world_size(saved["world_size"])
-        self._compare_checkpoints(saved["worker"])
 
         # If the user has changed the length of the run, the saved positions no longer apply.
         if saved["length"] == self._plan_length:
@@ -305,16 +304,6 @@ class Resumption:
         if feed.whole is not None:
             epochs_done = steps_done * (feed.epochs or 0) // self._position.steps
             self._position.loop_epoch = loop_epoch or epochs_done
-
-    def _compare_checkpoints(self, state: str | None) -> None:
-        """Shows the engine later checkpoints. If the user has skipped one, this is a rollback."""
-        if self._world_size == 1:
-            return
-        if self.neighbors is not None:
-            for loaded, other in self.neighbors:
-                compare(self._worker, loaded, other)
-        elif state:
-            compare_neighbors(self._worker, state)
 
 
 def saved_changed_frozen(optimizer: torch.optim.Optimizer) -> list[str]:

@@ -13,7 +13,6 @@ from ..methods import OneWayMethod
 from ..worker import Worker
 from ._core import TorchCore
 from ._model import ModelParts
-from ._rollback import compare_neighbors
 
 
 class DpwaPyTorchAdapter(Worker):
@@ -131,7 +130,6 @@ class DpwaPyTorchAdapter(Worker):
             state: A dictionary returned by :meth:`state_dict`.
         """
         self._core.load_state(state["worker"])
-        compare_neighbors(self, state["worker"])
 
     def _create_core(self, parts: ModelParts, options: WorkerOptions) -> TorchCore:
         return TorchCore(parts, options)

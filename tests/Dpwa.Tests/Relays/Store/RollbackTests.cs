@@ -1,4 +1,5 @@
 using Dpwa.Monitoring;
+using Dpwa.Replication;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
@@ -67,6 +68,27 @@ public sealed class RollbackTests : IDisposable
 
         Assert.Equal(fleet.ReadFile().Weights, Resume(fleet, loaded)[0].FirstWeights);
         Assert.Contains(Remedy, $"{fleet.Logs.Of(nameof(LogMessages.ResumesFromRelay))[0]}");
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.ReplacesCheckpoint)));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Replacing_a_checkpoint_whose_path_is_unknown_is_a_warning(bool hasLivePeer)
+    {
+        using var fleet = new RelayedFleet(workers: 2);
+        PollingWorker first = fleet.Start(1);
+        fleet.Cluster.Run(RelayedFleet.Interval);
+        CheckpointState state = first.Dpwa.Worker.ExportState();
+        fleet.Cluster.Run(4 * RelayedFleet.Interval);
+        if (!hasLivePeer)
+            fleet.LoseAll();
+
+        PollingWorker next = fleet.Start(0);
+        next.Dpwa.Worker.ImportState(state);
+        fleet.RunUntil(() => next.StepsTaken > 0);
+
+        Assert.Contains(Remedy, $"{Assert.Single(fleet.Logs.Of(nameof(LogMessages.ReplacesCheckpoint)))}");
     }
 
     [Fact]
@@ -87,7 +109,7 @@ public sealed class RollbackTests : IDisposable
         Train(fleet, fleet.Start(1), "old", "new");
 
         Assert.Null(Resume(fleet, "old")[0].Error);
-        Assert.Single(fleet.Logs.Of(nameof(LogMessages.LiveRunOverrulesCheckpoint)));
+        Assert.Single(fleet.Logs.Of(nameof(LogMessages.ReplacesCheckpoint)));
     }
 
     [Fact]

@@ -14,6 +14,7 @@ from ...data import Feed, length_of, share_of
 from ...schedules._follow import Pace
 from ..session import Session
 from . import internals, package
+from .checkpoints import with_neighbors
 from .plan import Plan, Sharding, steps_per_epoch
 
 if TYPE_CHECKING:
@@ -48,6 +49,8 @@ def create_training(trainer: Trainer, session: Session, plan: Plan, run_state: s
         include_frozen=unfreezes_layers,
     ).core
     core.callbacks = trainer.callbacks
+    if trainer.ckpt_path and session.has_peers:
+        core.resumption.loaded = with_neighbors(trainer.ckpt_path)
     is_dynamic = plan.sharding is Sharding.DYNAMIC
     core.boundaries.is_manual = is_dynamic and not module.automatic_optimization
     if core.position.has_plan:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from ..._native.engine import LOGGER
-from ...adapters._rollback import Checkpoint, state_in
+from ..._training.rollback import Checkpoint, LoadedCheckpoint, state_in
 from ..main_process import is_url
 
 # The Trainer writes this file last, so a checkpoint that has it is complete.
@@ -99,16 +99,16 @@ def has_vanished(checkpoint: str) -> bool:
     return not _is_complete(path)
 
 
-def with_later_ones(checkpoint: str | None) -> list[tuple[Checkpoint, Checkpoint]]:
-    """Pairs a checkpoint with each later one beside it, so that a rollback can be recognized."""
+def with_later_ones(checkpoint: str | None) -> LoadedCheckpoint | None:
+    """Describes a checkpoint and the later ones beside it, so that a rollback can be detected."""
     if not checkpoint:
-        return []
+        return None
     loaded = _describe(Path(checkpoint).absolute())
     if loaded is None:
-        return []
+        return None
     siblings = list_checkpoints(loaded.path.parent)
     later = [_describe(path) for path in siblings if step_of(path) > loaded.steps]
-    return [(loaded, other) for other in later if other]
+    return LoadedCheckpoint(loaded, [other for other in later if other])
 
 
 def _describe(checkpoint: Path) -> Checkpoint | None:

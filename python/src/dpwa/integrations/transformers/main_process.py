@@ -102,11 +102,11 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
     def _rotate(self) -> None:
         # After a rollback, the command names the checkpoint that the run went back to. It must
         # stay, because a replacement for a lost worker runs the same command.
-        neighbors = self._training.core.resumption.neighbors or []
-        kept = {loaded.path.resolve() for loaded, _ in neighbors}
+        loaded = self._training.core.resumption.loaded
+        kept = loaded.checkpoint.path.resolve() if loaded and loaded.others else None
         found = checkpoints.list_checkpoints(self._folder)
         checkpoints.rotate(
-            [path for path in found if path.resolve() not in kept],
+            [path for path in found if path.resolve() != kept],
             limit=self._trainer.args.save_total_limit,
             latest_step=self._latest_step,
             best_name=Path(self._best_path()).name,

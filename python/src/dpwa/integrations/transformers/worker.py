@@ -145,7 +145,7 @@ class TrainerWorker:
         )
         training.core.callbacks = trainer.callback_handler.callbacks
         training.core.schedules.add(trainer.lr_scheduler, pace=Pace(is_by_epoch=False, rate=1))
-        training.core.resumption.neighbors = with_later_ones(self.checkpoint)
+        training.core.resumption.loaded = with_later_ones(self.checkpoint)
 
     def _resumed_steps(self) -> int:
         """Returns the global steps that the loaded checkpoint stands for, or 0 without one."""
