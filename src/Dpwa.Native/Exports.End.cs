@@ -14,6 +14,10 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_stop")]
     public static Status Stop(long worker, byte* reason) => Call(() => NativeWorker.Of(worker).Connection.Stop(Texts.Read(reason)));
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_suspend")]
+    public static Status Suspend(long worker, byte* reason) =>
+        Call(() => NativeWorker.Of(worker).Worker.Stop(Texts.Read(reason), suspends: true));
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_final_merge")]
     public static Status FinalMerge(long worker, double wait, int isLeaving, long* merge) => OnModel(worker, own =>
     {

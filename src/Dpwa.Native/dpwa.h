@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 24
+#define DPWA_ABI 25
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -515,8 +515,12 @@ int32_t dpwa_skip(int64_t worker, int32_t samples, int32_t is_held);
  * once the run is complete or has been stopped. The first call may copy a peer's model. */
 int32_t dpwa_next_batch(int64_t worker, int64_t *indices, int32_t *count);
 
-/* Stops the run for all workers, for example for early stopping. The reason appears in their summaries and may be NULL. */
+/* Stops the run for all workers and marks it as complete, as for early stopping. The reason appears in their summaries and may be NULL. */
 int32_t dpwa_stop(int64_t worker, const char *reason);
+
+/* Like dpwa_stop, but for a time limit: the run is not complete. A later job that loads one of its checkpoints continues it. For any other
+ * job of the same run, dpwa_enter fails. */
+int32_t dpwa_suspend(int64_t worker, const char *reason);
 
 /* Sets the tensors to the final model of the run. Each worker calls it once, after its last step. It does not stop the
  * other workers.

@@ -45,6 +45,7 @@ public sealed record PolicyOptions
     /// <summary>
     /// Whether a run refuses a worker with other settings (<c>experiment_check</c>). With a token, that includes other frozen
     /// weights, and other data after the run has ended or was stopped by its user. If it is off, that worker only warns.
+    /// It also refuses a job without a checkpoint of a run that a time limit has stopped.
     /// </summary>
     public bool ExperimentCheck { get; init; } = true;
 

@@ -13,7 +13,7 @@ public enum RunOutcome
     /// </summary>
     Finished,
 
-    /// <summary>A worker called <c>Stop</c>; see <see cref="RunSummary.StoppedBy"/>.</summary>
+    /// <summary>A worker called <c>Stop</c>, or its Python framework stopped early; see <see cref="RunSummary.StoppedBy"/>.</summary>
     Stopped,
 
     /// <summary>
@@ -191,7 +191,7 @@ public sealed record RunSummary
     {
         RunOutcome.Completed => $"The run is complete{(SamplesRead < PlannedSamples ? ", but some batches reached no step" : "")}.",
         RunOutcome.Finished => "The run has ended.",
-        RunOutcome.Stopped => $"{StoppedBy} stopped the run{AtProgress}: {StopReason!.TrimEnd('.')}.",
+        RunOutcome.Stopped => $"{StoppedBy} stopped the run{AtProgress}: {StopReason!.TrimEnd('.')}.{HowToContinue}",
         RunOutcome.Incomplete => $"The run ended{AtProgress}, because {WhyIncomplete}.",
         RunOutcome.Left => $"This worker left the run{AtProgress}, without the final model.",
         _ => $"The run had already ended, and {SavedBy} had the final model.",
@@ -222,7 +222,20 @@ public sealed record RunSummary
     }
 
     /// <summary>Whether the run needs no more training. An incomplete one can be continued, unless its data are lost.</summary>
-    internal bool IsFinal => Outcome is RunOutcome.Incomplete ? HasLostOwnData : Outcome < RunOutcome.Incomplete;
+    internal bool IsFinal => Outcome switch
+    {
+        RunOutcome.Completed => true,
+        RunOutcome.Finished => !IsLeaving,
+        RunOutcome.Stopped => !IsLeaving && !IsSuspended,
+        RunOutcome.Incomplete => !IsLeaving && HasLostOwnData,
+        _ => false,
+    };
+
+    /// <summary>Whether the run was stopped, for example by a time limit, and a job that loads its checkpoint continues it.</summary>
+    internal bool IsSuspended { get; init; }
+
+    /// <summary>Whether this worker has merged because it must shut down. A loop without a plan then only looks finished.</summary>
+    internal bool IsLeaving { get; init; }
 
     /// <summary>The steps, the accumulation and the factor in words; null if Dpwa has not changed the recipe.</summary>
     internal string? Recipe { get; init; }
@@ -233,6 +246,8 @@ public sealed record RunSummary
         { HasLostFinalModel: true } => "the workers that held the complete model exited before they could send it",
         _ => "all remaining workers left their training loops or were shut down",
     };
+
+    private string HowToContinue => IsSuspended ? " To continue the run, resume from its last checkpoint." : "";
 
     private string AtProgress => PlannedSamples == 0 ? "" : FormattableString.Invariant(
         $" at {Math.Floor(100.0 * SamplesRead / PlannedSamples)} % of the planned training");

@@ -328,7 +328,8 @@ class Training:
         """Stops the run for all workers, for example for early stopping.
 
         :attr:`done` is then ``True``; call :meth:`finish` as usual. If this worker has received
-        SIGTERM, it only leaves the run, and the other workers continue.
+        SIGTERM, it only leaves the run, and the other workers continue. Otherwise, the run counts
+        as complete, so do not use this method for a time limit.
 
         Args:
             reason: A reason to show in every worker's summary.

@@ -141,7 +141,8 @@ internal sealed class RelayCommand : DpwaCommand
     }
 
     /// <summary>
-    /// Keeps the only state that a restart would lose: that the run has ended, so that a late machine does not train it again.
+    /// Keeps the only state that a restart would lose: that the run has ended or is suspended, so that a late machine does
+    /// not train it again.
     /// </summary>
     private static void RememberEnd(Admission admission, string cluster)
     {
@@ -150,6 +151,10 @@ internal sealed class RelayCommand : DpwaCommand
         if (store.Read(entry)?.Split(' ') is [var how, var by] && Enum.TryParse(how, out RankAction end) && int.TryParse(by, out int rank))
             admission.End = new(end, rank);
         admission.Ended += report => BestEffort.Run(() => store.Write(entry, $"{report.Action} {report.Rank}"));
+
+        const string suspension = "suspended";
+        if (int.TryParse(store.Read(suspension), out int suspendedBy)) admission.SuspendedBy = suspendedBy;
+        admission.SuspensionChanged += worker => store.TryWrite(suspension, $"{worker}");
     }
 
     /// <summary>Prints each change until the user stops the relay. A console that blocks does not hold up the traffic.</summary>

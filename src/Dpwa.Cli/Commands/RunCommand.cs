@@ -52,7 +52,7 @@ internal sealed class RunCommand : DpwaCommand
         "--lr-factor", "X", "Factor for the learning rate. [default: depends on the workers, unless DPWA_SCALE_LR=0]")
         .AtLeast(0.01).AtMost(100);
     private readonly Option<bool> _anyway =
-        Flag("--continue-anyway", "Take part in the run even if its settings, frozen weights or data differ from the program's.");
+        Flag("--continue-anyway", "Take part in the run even if its settings, frozen weights or data differ, or it is suspended.");
     private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. Use 'dpwa stop' to end the run.");
     private readonly Option<bool> _background = new("--background") { Hidden = true };

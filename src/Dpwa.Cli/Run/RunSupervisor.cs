@@ -139,7 +139,7 @@ internal sealed class RunSupervisor(
 
     private async Task ReportEndAsync(JoinedRun run, IReadOnlyList<WorkerResult> results, WorkerGroup group, StopSignals signals)
     {
-        if (results.All(result => result.IsSuccess)) run.Finish();
+        if (results.All(result => result.IsSuccess && !result.IsRunUnfinished)) run.Finish();
         if (results.Max(result => result.RunEnd) is { } end)
             await run.ReportEndAsync(end, text => Show(Notice.Waiting(text)), group.Stopping);
         else if (run.RelayHasModel && signals.ExitCode is not null)

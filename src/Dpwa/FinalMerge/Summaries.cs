@@ -69,9 +69,11 @@ internal static class Summaries
                 .ThenBy(entry => entry.Name, StringComparer.Ordinal)
                 .Select(entry => RowOf(entry, ShareOf(entry, final), duration)),
         ];
+        RunOutcome outcome = OutcomeOf(record, ledger, final, endedBy);
         return new RunSummary
         {
-            Outcome = OutcomeOf(record, ledger, final, endedBy),
+            Outcome = outcome,
+            IsSuspended = outcome == RunOutcome.Stopped && record.Stop!.Suspends,
             StoppedBy = record.Stop?.Worker,
             StopReason = record.Stop?.Reason,
             PlannedSamples = planned,

@@ -37,6 +37,7 @@ internal sealed class EndReport(
             MergeTime = totals.MergeTime,
             Loss = double.IsFinite(totals.Loss) ? totals.Loss : null,
             Unit = loop.Plan.Unit,
+            IsLeaving = end.Request.IsLeaving,
         };
 
         // If the final model has come from the relay, this worker has not trained it, and does not know its recipe.

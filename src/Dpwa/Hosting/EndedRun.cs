@@ -76,9 +76,6 @@ internal sealed class EndedRun
 
     private Saving? Saving => Result.Saving;
 
-    /// <summary>Whether the run needs no more training. A preempted loop without a plan only looks finished.</summary>
-    private bool IsFinal => Result.Summary.IsFinal && (!End.Request.IsLeaving || End.Result!.Id.IsComplete);
-
     private bool HasLingeredLong => _context.Now > _endedAt + _context.Options.Timeout;
 
     /// <summary>The workers that have not accepted this worker's final model. A large cluster's record omits those that have.</summary>
@@ -91,16 +88,18 @@ internal sealed class EndedRun
         MembershipSnapshot record = _heartbeats.ViewWithCounts();
         Result.HasFinalModel = record.Self.HoldsModel;
         Result.Summary = _report.Summarize(record, endedBy);
-        Offer.Set(End.Result, IsFinal);
+        Offer.Set(End.Result, Result.Summary.IsFinal);
     }
 
-    /// <summary>Passes the summary to the launcher and to the log.</summary>
+    /// <summary>Passes the summary to the launcher and to the log. A suspended run leaves a marker for the next job.</summary>
     public void Report()
     {
         // Workers often share a terminal, so only the launcher prints the whole summary, or else the saver.
         RunSummary summary = Result.Summary;
         bool launcherPrints = TryTellLauncher();
         _report.Log(summary, isWhole: Saving is null || (Result.Saves && !launcherPrints));
+        if (summary.IsSuspended && _start.Shard.WorldSize > 1)
+            _watch.MarkSuspended(Saving!.Saver.Worker);
     }
 
     /// <summary>Offers the saver's live weights to the relay. In an unchanged program, it also writes the rescue file.</summary>
@@ -168,6 +167,7 @@ internal sealed class EndedRun
         Close();
         _context.Options.HeldRank?.Report(null);
         Offer.Withdraw();
+        _watch.UnmarkSuspended();
         _isSuperseded = true;
     }
 
@@ -239,7 +239,7 @@ internal sealed class EndedRun
     /// <summary>Returns true if a launcher has the summary, and will print it.</summary>
     private bool TryTellLauncher()
     {
-        _context.Options.HeldRank?.Report(IsFinal ? Result.Summary : null);
+        _context.Options.HeldRank?.Report(Result.Summary.IsFinal ? Result.Summary : null);
         return _start.Launcher?.TryWriteSummary(_heartbeats.Id.Value, _context.Name, Result) is true;
     }
 

@@ -43,14 +43,11 @@ internal sealed class ModelSupply(
         Snapshot? final = offer.IsMerged ? Final?.Weights : null;
         RunDescription run = entry.Describe();
         MembershipMessage counts = run.Record;
+        StopRequest? stop = heartbeats.View.Stop;
         if (offer.IsFinal && counts.Entries is [var (first, _), ..])
-        {
-            counts = counts with
-            {
-                Entries = [(first with { Announced = Final?.Model }, 0), .. counts.Entries.Skip(1)],
-                Stop = heartbeats.View.Stop,
-            };
-        }
+            counts = counts with { Entries = [(first with { Announced = Final?.Model }, 0), .. counts.Entries.Skip(1)], Stop = stop };
+        else if (offer.IsMerged && stop is { Suspends: true })
+            counts = counts with { Stop = stop };
 
         return new(offer, final?.Sequence ?? 0, live.InfiniteTensor ?? "", replica.Layout, run with { Record = counts });
     }

@@ -194,6 +194,9 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (joined.Refusal is { } refusal)
             throw Refused(refusal);
         ThrowIfRejected();
+        if (!joined.HasModel && FindsRunSuspended())
+            ThrowUnlessResuming();
+        Parts.Relays?.ContinueRun();
         _hasAskedForModel = true;
         if (!joined.HasModel && !isOptional)
             Runtime.Log.NotBootstrapped(joined.Reason!);
@@ -254,6 +257,10 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         using CallGuard.Scope call = _guard.Enter();
         Steps.WeightsLoaded();
     }
+
+    /// <summary>Ends the training for all workers; see <see cref="StopRequest"/>.</summary>
+    public void Stop(string? reason, bool suspends) =>
+        Parts.Heartbeats.Publish(new StopRequest(_self.Name, reason ?? "its program requested the stop", suspends));
 
     /// <summary>Ends the run on this worker; see <see cref="DpwaConnection.FinalMerge(double, TimeSpan?, CancellationToken)"/>.</summary>
     public MergeResult Merge(TimeSpan? timeout, CancellationToken ct)
@@ -345,6 +352,23 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
         if (!_hasAskedForModel)
             Steps.Rescue.Restore();
+    }
+
+    /// <summary>Returns true if this process belongs to a run that is suspended, and no peer continues it; otherwise, false.</summary>
+    private bool FindsRunSuspended()
+    {
+        // Without a token, a program that the user starts again is a new run.
+        if (!Parts.Start.IsReturning || Parts.Heartbeats.Id.Number > 1)
+            return false;
+        if (Parts.Heartbeats.View.Live.Any(peer => peer.Heartbeat > 0 && peer.Steps > 0))
+            return false;
+        return Parts.Watch.IsMarkedSuspended || Parts.Relays is { FoundRunSuspended: true };
+    }
+
+    private void ThrowUnlessResuming()
+    {
+        if (Entry.Experiment.RefusalBySuspendedRun(origin: 0, "train from the beginning") is { } refusal)
+            throw Refused(refusal);
     }
 
     private DiscoveryWatch WatchPeers(DiscoveryOptions discovery) => new(

@@ -11,11 +11,14 @@ internal enum WorkerMark
     /// <summary>The program has created a worker.</summary>
     Joined,
 
-    /// <summary>The worker has the final model of its program's latest run, which was stopped or has no work left.</summary>
+    /// <summary>The worker has the final model of its program's latest run, which was stopped, is suspended or has no work left.</summary>
     Ended,
 
     /// <summary>That model is saved, or this worker is to save it. So the run is complete if this worker's program succeeds.</summary>
     Saves,
+
+    /// <summary>The run has work left, so a later job may continue it even if this worker's program succeeds.</summary>
+    Unfinished,
 
     /// <summary>The run has rejected the worker, or the worker has lost its route. A restart would make it finish alone.</summary>
     CannotJoin,
@@ -66,10 +69,14 @@ internal static class WorkerReports
         RunSummary summary = result.Summary;
         string text = $"{summary}".Replace("This worker", worker, StringComparison.Ordinal);
         int priority = PriorityOf(summary, worker);
-        if (summary.IsFinal)
+        if (summary.IsFinal || summary.IsSuspended)
             reports.TryWrite(NameOf(worker, WorkerMark.Ended), $"{summary.Outcome}");
         else
             reports.Unmark(worker, WorkerMark.Ended);
+        if (!summary.IsFinal && summary.Outcome != RunOutcome.AlreadyEnded)
+            reports.Mark(worker, WorkerMark.Unfinished);
+        else
+            reports.Unmark(worker, WorkerMark.Unfinished);
         if (result.CompletesRun)
             reports.Mark(worker, WorkerMark.Saves);
         else

@@ -48,6 +48,9 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     /// <summary>Whether the program has loaded a checkpoint, by which its user has chosen to continue.</summary>
     public bool HasCheckpoint { get; set; }
 
+    /// <summary>Knows which checkpoint that is.</summary>
+    public RollbackCheck Rollback { get; } = new(context);
+
     /// <summary>Whether an adapter has sampled the program's optimizer and model.</summary>
     public bool KnowsProgram { get; private set; }
 
@@ -84,6 +87,49 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     /// <summary>Returns why this worker must not join a run; null if it may.</summary>
     public string? RefusalBy(Manifest run)
     {
+        if (RefusalForDifferences(run) is { } refusal)
+            return refusal;
+        bool isSuspended = run.IsOrphaned && run.Run.Record.Stop is { Suspends: true };
+        return isSuspended ? RefusalBySuspendedRun(run.Run.Origin, "continue from the relay's model") : null;
+    }
+
+    /// <summary>Returns why this worker must not train in a suspended run that has no workers; null if it may.</summary>
+    /// <remarks>
+    /// Dpwa cannot tell a time limit from a callback that is content with the model. A job that loads the run's checkpoint means to
+    /// go on. Any other may only be a late machine, which would overwrite the result.
+    /// </remarks>
+    /// <param name="origin">The checkpoint from which the run began, which every machine loads; 0 if there is none or unknown.</param>
+    /// <param name="otherwise">What the worker would do without this check.</param>
+    public string? RefusalBySuspendedRun(ulong origin, string otherwise)
+    {
+        bool resumesRun = Rollback.HasOwnCheckpoint && !Rollback.HasLoaded(origin);
+        if (resumesRun || !context.Options.Policies.ExperimentCheck)
+            return null;
+        string anew = context.Options.HasToken ? $"{StartAnew}. " : "";
+        return "that run was stopped before its end, for example by a time limit, and the program has loaded none of its checkpoints. "
+            + $"Resume from its last checkpoint, or add --continue-anyway to {otherwise}. {anew}{WithoutLauncher}";
+    }
+
+    /// <summary>Continues a run with these fingerprints, and warns of any differences.</summary>
+    /// <remarks>A user who chooses to continue with differences redefines the run, unless it has live workers.</remarks>
+    public void Accept(Fingerprint[] run, bool isLive)
+    {
+        string text = DifferencesFrom(run).Describe();
+        if (text is not "")
+            context.Log.Visible.Once("other experiment", text)?.ContinuesOtherExperiment(text);
+        bool redefinesRun = text is not "" && !isLive && !IsStrict;
+        _runFingerprints = redefinesRun ? [] : run;
+    }
+
+    /// <summary>Returns the fingerprints that every worker has, whatever its adapter. A larger island has a larger batch.</summary>
+    private static Fingerprint[] FingerprintsOf(DpwaOptions options) =>
+    [
+        Fingerprint.OfSetting("lr_factor", options.LearningRateFactor),
+        new Fingerprint(FingerprintKind.Batch, "ranks", [options.Ranks]),
+    ];
+
+    private string? RefusalForDifferences(Manifest run)
+    {
         if (!IsStrict)
             return null;
         if (ConflictsWith(run))
@@ -108,24 +154,6 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         // The same command can produce other data on another day or machine, and an unattended run must not die out for that.
         return null;
     }
-
-    /// <summary>Continues a run with these fingerprints, and warns of any differences.</summary>
-    /// <remarks>A user who chooses to continue with differences redefines the run, unless it has live workers.</remarks>
-    public void Accept(Fingerprint[] run, bool isLive)
-    {
-        string text = DifferencesFrom(run).Describe();
-        if (text is not "")
-            context.Log.Visible.Once("other experiment", text)?.ContinuesOtherExperiment(text);
-        bool redefinesRun = text is not "" && !isLive && !IsStrict;
-        _runFingerprints = redefinesRun ? [] : run;
-    }
-
-    /// <summary>Returns the fingerprints that every worker has, whatever its adapter. A larger island has a larger batch.</summary>
-    private static Fingerprint[] FingerprintsOf(DpwaOptions options) =>
-    [
-        Fingerprint.OfSetting("lr_factor", options.LearningRateFactor),
-        new Fingerprint(FingerprintKind.Batch, "ranks", [options.Ranks]),
-    ];
 
     private ExperimentDifferences DifferencesFrom(Fingerprint[] run) => new(_ownFingerprints, run);
 

@@ -44,6 +44,9 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     /// <summary>The names of the loaded checkpoint and of the newest one; null unless the user has passed over one.</summary>
     public (string Loaded, string Newer)? Choice { get; private set; }
 
+    /// <summary>Whether the program has loaded a checkpoint of this run. One without a state of Dpwa is assumed to be one.</summary>
+    public bool HasOwnCheckpoint { get; private set; }
+
     /// <summary>Whether the loaded checkpoint was compared with those beside it. That needs its path, which Dpwa may lack.</summary>
     public bool HasCompared { get; private set; }
 
@@ -58,6 +61,7 @@ internal sealed partial class RollbackCheck(WorkerContext context)
         HasCompared = false;
         _newestWork = 0;
         _isOfOtherRun = source.Scope != Scope;
+        HasOwnCheckpoint = !_isOfOtherRun;
         if (_isOfOtherRun)
             Origin = _loadedId;
     }
@@ -68,6 +72,7 @@ internal sealed partial class RollbackCheck(WorkerContext context)
         if (_loadedId != 0)
             return;
         _loadedId = BitConverter.DoubleToUInt64Bits(steps);
+        HasOwnCheckpoint = true;
         Origin = _loadedId;
     }
 

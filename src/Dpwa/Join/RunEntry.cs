@@ -28,7 +28,7 @@ internal sealed class RunEntry(
 
     public ExperimentCheck Experiment { get; } = new(context, heartbeats, currentData);
 
-    public RollbackCheck Rollback { get; } = new(context);
+    public RollbackCheck Rollback => Experiment.Rollback;
 
     /// <summary>This worker, as its checkpoints name it.</summary>
     public CheckpointSource Source => new(Rollback.Scope, heartbeats.Id.Number, heartbeats.View.Self.Rank);
@@ -89,7 +89,7 @@ internal sealed class RunEntry(
         uint resumedId = run.Header.Run.IsResumable ? run.Header.Run.Value : 0;
         heartbeats.History.Resume(resumedId, run.Record.Age);
         history.Final = run.Record.Entries.Select(one => one.Entry.Announced).FirstOrDefault();
-        if (run.Record.Stop is { } stop)
+        if (run.Record.Stop is { Suspends: false } stop)
             heartbeats.Publish(stop);
     }
 

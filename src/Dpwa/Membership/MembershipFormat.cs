@@ -74,7 +74,10 @@ internal static class MembershipFormat
         Stop = 1,
         Saved = 2,
         MainState = 4,
-        All = 7,
+
+        /// <summary>This is no section, but <see cref="StopRequest.Suspends"/>.</summary>
+        StopSuspends = 8,
+        All = 15,
     }
 
     /// <summary>Encodes a record so that it fits into one message.</summary>
@@ -98,7 +101,8 @@ internal static class MembershipFormat
         TimeSpan age = ReadTime(ref reader);
 
         var sections = (Sections)reader.Number((long)Sections.All);
-        StopRequest? stop = sections.HasFlag(Sections.Stop) ? new(ReadName(ref reader), reader.Text()) : null;
+        bool suspends = sections.HasFlag(Sections.StopSuspends);
+        StopRequest? stop = sections.HasFlag(Sections.Stop) ? new(ReadName(ref reader), reader.Text(), suspends) : null;
         SavedResult? saved = sections.HasFlag(Sections.Saved) ? ReadSaved(ref reader) : null;
         MainState? state = sections.HasFlag(Sections.MainState) ? ReadMainState(ref reader) : null;
         if (!reader.IsComplete)
@@ -144,6 +148,8 @@ internal static class MembershipFormat
         Sections sections = Sections.None;
         if (record.Stop is not null)
             sections |= Sections.Stop;
+        if (record.Stop is { Suspends: true })
+            sections |= Sections.StopSuspends;
         if (record.Saved is not null)
             sections |= Sections.Saved;
         if (record.MainState is not null)

@@ -223,7 +223,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     {
         if (stop is null)
             return false;
-        if (Stop is not null && string.CompareOrdinal(stop.Worker, Stop.Worker) >= 0)
+        if (Stop is not null && !stop.Precedes(Stop))
             return false;
         Stop = stop;
         return true;

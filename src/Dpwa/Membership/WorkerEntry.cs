@@ -121,10 +121,20 @@ internal sealed record WorkerEntry(string Name, int Rank)
     }
 }
 
-/// <summary>An explicit end of the run.</summary>
+/// <summary>A request to end the training for all workers.</summary>
 /// <param name="Worker">The worker that has asked for it.</param>
 /// <param name="Reason">The reason that its program has given.</param>
-internal sealed record StopRequest(string Worker, string Reason);
+/// <param name="Suspends">true if a later job may continue the run, as after a time limit; false if the run is complete.</param>
+internal sealed record StopRequest(string Worker, string Reason, bool Suspends = false)
+{
+    /// <summary>Returns true if all workers prefer this request to another. One that completes the run wins, and then the name.</summary>
+    public bool Precedes(StopRequest other)
+    {
+        if (Suspends != other.Suspends)
+            return other.Suspends;
+        return string.CompareOrdinal(Worker, other.Worker) < 0;
+    }
+}
 
 /// <summary>The state that the main process hands over with its role, such as the best checkpoint.</summary>
 /// <param name="Progress">The position of the run at the last checkpoint, from 0 to 1.</param>

@@ -64,6 +64,26 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
         }
     }
 
+    /// <summary>The rank that has reported <see cref="RankAction.Suspend"/>; null if none has, or a worker continues the run.</summary>
+    public int? SuspendedBy
+    {
+        get
+        {
+            lock (_lock)
+                return field;
+        }
+
+        set
+        {
+            lock (_lock)
+                field = value;
+            SuspensionChanged?.Invoke(value);
+        }
+    }
+
+    /// <summary>Occurs on any thread when <see cref="SuspendedBy"/> is set.</summary>
+    public event Action<int?>? SuspensionChanged;
+
     /// <summary>Occurs on any thread before a machine's report that the run has ended is answered.</summary>
     public event Action<RankRequest>? Ended;
 
@@ -89,6 +109,8 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
         bool reportsEnd = request.Action is RankAction.Complete or RankAction.Stop;
         if (reportsEnd && !hadEnded)
             Ended?.Invoke(request);
+        if (request.Action == RankAction.Suspend)
+            SuspendedBy = request.Rank;
         if (request.Action == RankAction.Interrupt)
             Interrupted?.Invoke();
         bool hasModel = Saved() is { Run: > 0 };

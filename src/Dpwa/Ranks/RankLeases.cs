@@ -51,7 +51,7 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
         {
             RankAction.Complete => new RankAnswer(RankVerdict.Completed),
             RankAction.Stop => new RankAnswer(RankVerdict.Stopped),
-            RankAction.Probe or RankAction.Interrupt => new RankAnswer(RankVerdict.NotYet),
+            RankAction.Probe or RankAction.Interrupt or RankAction.Suspend => new RankAnswer(RankVerdict.NotYet),
             RankAction.Acquire => Acquire(request, now, date, isRunning),
             _ => Renew(request.Rank!.Value, request.Lease, now),
         };

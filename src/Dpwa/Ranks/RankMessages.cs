@@ -22,10 +22,13 @@ internal enum RankAction : byte
     /// <summary>Reports that the user has stopped the machine's workers. The run can be continued.</summary>
     Interrupt,
 
+    /// <summary>Reports that the training has ended for all workers, but that a job with a checkpoint may continue it.</summary>
+    Suspend,
+
     /// <summary>Reports that the machine's workers have ended with the final model.</summary>
     Complete,
 
-    /// <summary>Reports the same for a run that was stopped before its plan was complete.</summary>
+    /// <summary>Reports the same for a run that was stopped for good before its plan was complete.</summary>
     Stop,
 }
 

@@ -72,7 +72,9 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
     public ValueTask AnnounceCallsAsync(Link link)
     {
         Pending request;
-        (TimeSpan timeout, ModelOffer offer) = CallsRequest.Read(link);
+        (TimeSpan timeout, ModelOffer offer, bool continuesRun) = CallsRequest.Read(link);
+        if (continuesRun)
+            admission?.SuspendedBy = null;
         link.Watchdog.EndCall();
         lock (_lock)
         {
@@ -219,8 +221,10 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
                 callee.Request = null;
         }
 
-        ulong completedBy = admission!.End?.Rank is { } rank ? NameHash.Of(WorkerNames.NameOf(rank)) : 0;
-        request.Link!.Answer(new Calls(calls, completedBy, admission.Saved()));
+        int? completedBy = admission!.End?.Rank;
+        int? suspendedBy = completedBy is null ? admission.SuspendedBy : null;
+        ulong endedBy = (completedBy ?? suspendedBy) is { } rank ? NameHash.Of(WorkerNames.NameOf(rank)) : 0;
+        request.Link!.Answer(new Calls(calls, endedBy, admission.Saved(), IsSuspended: suspendedBy is not null));
         request.End();
     }
 

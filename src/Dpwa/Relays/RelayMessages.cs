@@ -19,7 +19,10 @@ internal readonly record struct CircuitMessage(MessageType Type, string Peer) : 
 }
 
 /// <summary>Asks a relay whether workers call the sender. If none does, the relay holds the request for a part of the timeout.</summary>
-internal readonly record struct CallsRequest(TimeSpan Timeout, ModelOffer Offer) : IMessage
+/// <param name="Timeout">The sender's timeout.</param>
+/// <param name="Offer">The model that the sender can give out.</param>
+/// <param name="ContinuesRun">Whether the sender has joined a run that the relay calls suspended.</param>
+internal readonly record struct CallsRequest(TimeSpan Timeout, ModelOffer Offer, bool ContinuesRun = false) : IMessage
 {
     private const long MaxMilliseconds = 10 * 60 * 1000;
 
@@ -28,21 +31,25 @@ internal readonly record struct CallsRequest(TimeSpan Timeout, ModelOffer Offer)
     public static CallsRequest Read(ICall call)
     {
         WireReader fields = call.Message.Fields;
-        return call.Valid(new CallsRequest(TimeSpan.FromMilliseconds(fields.Number(MaxMilliseconds)), ModelOffer.Read(ref fields)), fields);
+        var timeout = TimeSpan.FromMilliseconds(fields.Number(MaxMilliseconds));
+        var request = new CallsRequest(timeout, ModelOffer.Read(ref fields), fields.Flag());
+        return call.Valid(request, fields);
     }
 
     public void Write(ref WireWriter writer)
     {
         writer.Number(Math.Min((long)Timeout.TotalMilliseconds, MaxMilliseconds));
         Offer.Write(ref writer);
+        writer.Flag(ContinuesRun);
     }
 }
 
 /// <summary>The response to a <see cref="CallsRequest"/>.</summary>
 /// <param name="Count">The number of new calls.</param>
-/// <param name="EndedBy">A worker that has completed or stopped the run, or 0.</param>
+/// <param name="EndedBy">A worker that has completed, stopped or suspended the run, or 0.</param>
 /// <param name="Saved">The model on the relay's disk; null if the relay keeps none.</param>
-internal readonly record struct Calls(uint Count, ulong EndedBy, ModelOffer? Saved) : IMessage
+/// <param name="IsSuspended">Whether the run has ended only until a job continues it.</param>
+internal readonly record struct Calls(uint Count, ulong EndedBy, ModelOffer? Saved, bool IsSuspended = false) : IMessage
 {
     public MessageType Type => MessageType.Calls;
 
@@ -50,6 +57,7 @@ internal readonly record struct Calls(uint Count, ulong EndedBy, ModelOffer? Sav
     {
         WireReader fields = call.Message.Fields;
         Calls calls = new((uint)fields.Number(uint.MaxValue), fields.Fixed<ulong>(), fields.Flag() ? ModelOffer.Read(ref fields) : null);
+        calls = calls with { IsSuspended = fields.Flag() };
         return call.Valid(calls, fields);
     }
 
@@ -59,5 +67,6 @@ internal readonly record struct Calls(uint Count, ulong EndedBy, ModelOffer? Sav
         writer.Fixed(EndedBy);
         writer.Flag(Saved is not null);
         Saved?.Write(ref writer);
+        writer.Flag(IsSuspended);
     }
 }

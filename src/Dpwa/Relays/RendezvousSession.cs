@@ -22,6 +22,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
     private TimeSpan? _relaysSince;
     private bool _wasTried;
     private bool _hasLostRelay;
+    private bool _hasHeardRelay;
 
     /// <summary>The worker that has answered last; 0 if none has.</summary>
     private ulong _worker;
@@ -65,6 +66,12 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
 
     /// <inheritdoc cref="IRelays.EndedBy"/>
     public string? EndedBy { get; private set; }
+
+    /// <summary>Whether the run was already suspended when this worker first heard from the relay, and still is.</summary>
+    public bool FoundRunSuspended { get; private set; }
+
+    /// <summary>Whether this worker was admitted to the run. If that is suspended, the relay learns that it goes on.</summary>
+    public bool HasJoinedRun { get; set; }
 
     /// <summary>Runs until the worker shuts down, or finds that the address is its own.</summary>
     public async Task RunAsync()
@@ -117,7 +124,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         Failure failure = default;
         for (bool isFirst = true; !failure.Exists && !endpoint.IsClosing; isFirst = false)
         {
-            var request = new CallsRequest(endpoint.Options.Timeout, Offer());
+            var request = new CallsRequest(endpoint.Options.Timeout, Offer(), ContinuesRun: FoundRunSuspended && HasJoinedRun);
             (failure, Calls calls) = await client.GetAsync(relay, request, static (link, _) => Calls.Read(link)).ConfigureAwait(false);
             if (failure.Exists)
                 break;
@@ -144,7 +151,12 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
     {
         lock (_lock)
             _saved = calls.Saved;
-        EndedBy = endpoint.Peers.Find(calls.EndedBy)?.Name ?? EndedBy;
+
+        // A suspension ends the training of a worker that was cut off meanwhile, but not that of the next job.
+        FoundRunSuspended = calls.IsSuspended && (FoundRunSuspended || !_hasHeardRelay);
+        _hasHeardRelay = true;
+        if (!FoundRunSuspended)
+            EndedBy = endpoint.Peers.Find(calls.EndedBy)?.Name ?? EndedBy;
         RelaysSince ??= endpoint.Now;
         Answered();
         if (_hasLostRelay)

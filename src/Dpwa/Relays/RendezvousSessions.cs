@@ -38,6 +38,16 @@ internal sealed class RendezvousSessions : IRelays
     /// <inheritdoc/>
     public string? EndedBy => Array.Find(_sessions, static session => session.EndedBy is not null)?.EndedBy;
 
+    /// <inheritdoc cref="RendezvousSession.FoundRunSuspended"/>
+    public bool FoundRunSuspended => Array.Exists(_sessions, static session => session.FoundRunSuspended);
+
+    /// <summary>Tells each relay that calls the run suspended that this worker continues it.</summary>
+    public void ContinueRun()
+    {
+        foreach (RendezvousSession session in _sessions)
+            session.HasJoinedRun = true;
+    }
+
     public void Start()
     {
         foreach (RendezvousSession session in _sessions)

@@ -6,14 +6,27 @@ namespace Dpwa.Training;
 /// <summary>Files that tell a worker that its run has ended while it was away.</summary>
 /// <remarks>
 /// A worker that returns after the end has no peer to ask, and would finish the plan alone. So the others leave a
-/// marker for it, which it finds if it has the same home and working directory, as on most Slurm clusters.
+/// marker for it, which it finds if it has the same home and working directory, as on most Slurm clusters. A suspended
+/// run has one marker for all workers instead, which lasts until a worker trains again.
 /// </remarks>
 /// <param name="store">The store for the markers, or null to keep none.</param>
 internal sealed class EndMarkers(StateStore? store)
 {
     private const int MaxMarkers = 128;
 
+    private const string SuspensionMarker = "suspended";
+
     private string[] _marked = [];
+
+    /// <summary>Whether the last run was suspended, and no worker has trained since.</summary>
+    public bool IsSuspended => store?.Has(SuspensionMarker) is true;
+
+    public void WriteSuspension(uint run, string saver) => store?.TryWrite(SuspensionMarker, $"{run}\n{saver}");
+
+    public void DeleteSuspension() => store?.Delete(SuspensionMarker);
+
+    /// <summary>Returns the saver if the run with this ID is suspended; otherwise, null.</summary>
+    public string? SaverOfSuspended(uint run) => SaverIn(store?.Read(SuspensionMarker), run);
 
     /// <summary>Leaves a marker for each absent worker, and removes those of workers that have returned since the last call.</summary>
     public void Write(IEnumerable<string> absent, uint run, string saver)
@@ -32,9 +45,16 @@ internal sealed class EndMarkers(StateStore? store)
     public string? Take(string worker, uint? run)
     {
         string marker = MarkerOf(worker);
-        if (store?.Read(marker)?.Split('\n') is not [var id, var saver])
+        if (store?.Read(marker) is not { } text)
             return null;
         store.Delete(marker);
+        return SaverIn(text, run);
+    }
+
+    private static string? SaverIn(string? marker, uint? run)
+    {
+        if (marker?.Split('\n') is not [var id, var saver])
+            return null;
         if (run is not null && id != $"{run}")
             return null;
         return UntrustedText.Printable(saver);

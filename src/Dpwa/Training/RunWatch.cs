@@ -45,6 +45,9 @@ internal sealed class RunWatch(
         }
     }
 
+    /// <inheritdoc cref="EndMarkers.IsSuspended"/>
+    public bool IsMarkedSuspended => _markers.IsSuspended;
+
     private string? EndedByAtRelay
     {
         get
@@ -68,6 +71,7 @@ internal sealed class RunWatch(
         if (_hasBegun)
             return;
         _hasBegun = true;
+        _markers.DeleteSuspension();
         RunId id = heartbeats.Id;
         string? saver = _markers.Take(context.Name, id.Precedence == RunPrecedence.Returning ? null : id.Value);
         bool hasPeers = context.Peers.Count > 0 || context.Options.Discovery is not null;
@@ -106,6 +110,12 @@ internal sealed class RunWatch(
     /// <inheritdoc cref="EndMarkers.Write"/>
     public void MarkEnded(IEnumerable<string> absent, string saver) => _markers.Write(absent, heartbeats.Id.Value, saver);
 
+    /// <summary>Leaves the marker of a suspended run.</summary>
+    public void MarkSuspended(string saver) => _markers.WriteSuspension(heartbeats.Id.Value, saver);
+
+    /// <summary>Removes the marker of a suspended run, because this process trains again.</summary>
+    public void UnmarkSuspended() => _markers.DeleteSuspension();
+
     private void CheckWhetherAlone(MembershipSnapshot record)
     {
         if (_isAlone && record.AnyIs(MemberStatus.Alive))
@@ -121,7 +131,7 @@ internal sealed class RunWatch(
         // Ignore peers that shut down cleanly: they have been logged, and would have announced any final model.
         bool hasLostPeers = Array.Exists(record.Gone, static peer => peer.HasFailed);
         if (hasLostPeers || _isAlone)
-            FoundNobody(_markers.Take(context.Name, heartbeats.Id.Value));
+            FoundNobody(_markers.Take(context.Name, heartbeats.Id.Value) ?? _markers.SaverOfSuspended(heartbeats.Id.Value));
     }
 
     private static bool HasCompleteModel(MembershipSnapshot record) =>

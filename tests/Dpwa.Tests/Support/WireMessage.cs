@@ -145,7 +145,7 @@ internal readonly record struct WireMessage
         byte[] content = [.. runHeader, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];
         byte[] envelope =
         [
-            .. "DPWA"u8, 27, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
+            .. "DPWA"u8, 28, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
             (byte)runHeader.Length, .. Bytes((ushort)content.Length),
             .. Bytes(Cluster), .. Bytes(Sender), .. Bytes(Receiver), .. Bytes(Incarnation), .. Bytes(Request), .. Bytes(BodyLength),
         ];

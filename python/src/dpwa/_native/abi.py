@@ -17,7 +17,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 24
+ABI = 25
 BUFFERS = 16
 OK = 0
 PENDING = 1
@@ -445,6 +445,7 @@ FUNCTIONS: Any = {
     "dpwa_skip": (c_int32, [c_int64, c_int32, c_int32]),
     "dpwa_next_batch": (c_int32, [c_int64, POINTER(c_int64), POINTER(c_int32)]),
     "dpwa_stop": (c_int32, [c_int64, c_char_p]),
+    "dpwa_suspend": (c_int32, [c_int64, c_char_p]),
     "dpwa_final_merge": (c_int32, [c_int64, c_double, c_int32, POINTER(c_int64)]),
     "dpwa_merge_result": (c_int32, [c_int64, POINTER(c_char_p)]),
     "dpwa_begin_save": (c_int32, [c_int64, c_char_p]),

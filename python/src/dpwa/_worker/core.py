@@ -203,10 +203,16 @@ class WorkerCore:
 
     # The end of a run
 
-    def stop(self, reason: str | None) -> None:
-        """Stops the run for all workers, unless this one is only being preempted."""
-        if not self.is_terminated:
-            self._handle.notify(self._engine.dpwa_stop, reason.encode() if reason else None)
+    def stop(self, reason: str | None, suspends: bool = False) -> None:
+        """Stops the run for all workers, unless this one is only being preempted.
+
+        Args:
+            suspends: Whether a later job may continue the run. If not, the run is complete.
+        """
+        if self.is_terminated:
+            return
+        function = self._engine.dpwa_suspend if suspends else self._engine.dpwa_stop
+        self._handle.notify(function, reason.encode() if reason else None)
 
     def final_merge(self, wait: float | None, leaving: bool) -> MergeCore:
         """See :meth:`dpwa.Worker.final_merge`."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 import logging
 from collections.abc import Iterable, Sequence
 from typing import Any, Callable
@@ -27,6 +28,18 @@ from .counters import moved
 
 # A hook that is defined in one of these packages is not the program's own.
 FRAMEWORKS = ("transformers.", "lightning.", "pytorch_lightning.")
+
+
+class LoopEnd(enum.Enum):
+    """The reason why a framework has ended this worker's loop, unless the run has ended first."""
+
+    #: The worker has reached a limit of its own. The others train on.
+    OWN_LIMIT = enum.auto()
+    #: The framework's early stopping has ended the training for all, and the run is complete.
+    EARLY_STOPPING = enum.auto()
+    #: Any other stop, such as a time limit. It ends the training for all, but a later job may
+    #: continue the run.
+    OTHER_STOP = enum.auto()
 
 
 class Session:
@@ -335,15 +348,16 @@ class Session:
         if self.is_unchanged_program and self.training.done:
             standby.stand_by(self.core)
 
-    def end(self, save: Callable[[], str | None], is_stopped: bool = True) -> None:
+    def end(self, save: Callable[[], str | None], cause: LoopEnd) -> None:
         """Performs the final merge if that is still due, and writes the last checkpoint.
 
         Args:
             save: Writes the checkpoint if this worker is the saver.
-            is_stopped: Whether to stop an incomplete run for all workers, as early stopping does.
+            cause: Why the loop has ended.
         """
-        if is_stopped and not self.is_leaving:
-            self.training.stop("its Trainer stopped early")
+        stops_all = cause is not LoopEnd.OWN_LIMIT and not self.is_leaving
+        if stops_all and not self.training.done:
+            self.core.engine.stop("its Trainer stopped early", suspends=cause is LoopEnd.OTHER_STOP)
         result = self.core.merge(self.is_leaving)
         self.stand_by()
         if not self.has_peers:

@@ -101,9 +101,9 @@ class IslandCore(TorchCore):
     def take_state(self, part: int) -> str:
         return self._island.lead("copy the state of the program", partial(super().take_state, part))
 
-    def stop(self, reason: str | None) -> None:
+    def stop(self, reason: str | None, suspends: bool = False) -> None:
         self._share_events("stop the run")
-        super().stop(reason)
+        super().stop(reason, suspends)
 
     def final_merge(self, wait: float | None, leaving: bool) -> MergeCore:
         own: Merge | None = None

@@ -69,8 +69,11 @@ internal sealed record WorkerResult(string Name, WorkerOutcome Outcome, int Exit
 {
     public bool IsSuccess => Outcome is WorkerOutcome.Succeeded;
 
-    /// <summary>The report for the relays if the worker's last run has ended and its model is saved; otherwise, null.</summary>
+    /// <summary>The report for the relays if the worker's last run is suspended, or has ended and is saved; otherwise, null.</summary>
     public RankAction? RunEnd { get; init; }
+
+    /// <inheritdoc cref="Hosting.WorkerMark.Unfinished"/>
+    public bool IsRunUnfinished { get; init; }
 
     /// <summary>Whether the program has failed after it had the final model to save.</summary>
     public bool HasFailedAsSaver { get; init; }

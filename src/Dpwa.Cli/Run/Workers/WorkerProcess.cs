@@ -117,7 +117,8 @@ internal sealed class WorkerProcess
             await CloseLogAsync();
             return new WorkerResult(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
             {
-                RunEnd = outcome is WorkerOutcome.Succeeded && Has(WorkerMark.Saves) ? end : null,
+                RunEnd = outcome is WorkerOutcome.Succeeded && (Has(WorkerMark.Saves) || end is RankAction.Suspend) ? end : null,
+                IsRunUnfinished = Has(WorkerMark.Unfinished),
                 HasFailedAsSaver = outcome is WorkerOutcome.Failed && Has(WorkerMark.Saves),
             };
         }
@@ -267,6 +268,7 @@ internal sealed class WorkerProcess
     private RankAction? EndOfRun()
     {
         if (!Has(WorkerMark.Ended)) return null;
+        if (Has(WorkerMark.Unfinished)) return RankAction.Suspend;
         return _group.Reports!.WasStopped(Name) ? RankAction.Stop : RankAction.Complete;
     }
 

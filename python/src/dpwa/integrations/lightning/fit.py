@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Callable
 
 from ..._frameworks import Moment, require_members
 from ...training import Training
-from ..session import Session
+from ..session import LoopEnd, Session
 from . import internals, package
 from .creation import create_training, settings_of
 from .loops import RunLoops
@@ -63,6 +63,7 @@ class Fit:
         self._loops: RunLoops | None = None
         self._main_process: LightningMainProcess | None = None
         self._is_batch_new = False
+        self._restored_stops: set[tuple[int, int]] = set()
 
     @property
     def loops(self) -> RunLoops:
@@ -113,6 +114,7 @@ class Fit:
         resumed_step = internals.global_step(trainer) - self.plan.start.steps_before
         session.begin(resumed_step, has_tracker=any(map(_is_tracker, trainer.loggers)))
         self._main_process.begin()
+        self._restored_stops = _early_stops(trainer)
 
         loops = RunLoops(trainer, session, self.plan.start)
         loops.install()
@@ -206,11 +208,18 @@ class Fit:
     def end(self) -> None:
         """Merges and saves the final model, before the program's ``on_train_end`` hooks."""
         self.loops.remove()
-        # A worker that has only reached its own limits does not stop the others, but waits.
-        self._session.end(self.main_process.save_last, is_stopped=self._trainer.should_stop)
+        self._session.end(self.main_process.save_last, self._cause_of_end())
         self.main_process.end()
         self._loops = None
         self.stage = FitStage.STOPPED
+
+    def _cause_of_end(self) -> LoopEnd:
+        if not self._trainer.should_stop:
+            return LoopEnd.OWN_LIMIT
+        # A checkpoint may have restored the state of an earlier early stop.
+        if _early_stops(self._trainer) - self._restored_stops:
+            return LoopEnd.EARLY_STOPPING
+        return LoopEnd.OTHER_STOP
 
     def finish(self) -> None:
         """Finishes the training, after the program's ``on_train_end`` hooks."""
@@ -238,6 +247,19 @@ class Fit:
         # This run was interrupted, so the next call resumes it.
         run_state = self.training.core.resumption.state()
         return dataclasses.replace(self.plan.start, follows_fit=True, run_state=run_state)
+
+
+def _early_stops(trainer: Trainer) -> set[tuple[int, int]]:
+    """Returns the index and the epoch of each ``EarlyStopping`` callback that has stopped."""
+    stops = set()
+    for index, callback in enumerate(trainer.early_stopping_callbacks):
+        # The epoch is also 0 before any stop, and older versions record no reason.
+        reason = getattr(callback, "stopping_reason", None)
+        has_reason = reason is not None and reason.name != "NOT_STOPPED"
+        is_out_of_patience = callback.wait_count >= max(1, callback.patience)
+        if callback.stopped_epoch > 0 or has_reason or is_out_of_patience:
+            stops.add((index, callback.stopped_epoch))
+    return stops
 
 
 def _is_tracker(logger: object) -> bool:

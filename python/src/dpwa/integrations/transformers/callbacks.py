@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from transformers import EarlyStoppingCallback
 from transformers.trainer_callback import ExportableState, TrainerCallback, TrainerState
 
 from ..history import History, HistoryPart
-from ..session import Session
+from ..session import LoopEnd, Session
 
 # A worker that joins late gets this many log entries, or all if it can read the last checkpoint.
 MAX_LOG_ENTRIES = 10_000
@@ -29,6 +30,16 @@ def is_tracker(callback: TrainerCallback) -> bool:
     if any(kind.__name__ in PROGRESS_BARS for kind in type(callback).__mro__):
         return False
     return _handles(callback, "on_train_begin") and is_logger(callback)
+
+
+def cause_of_stop(callbacks: Iterable[TrainerCallback]) -> LoopEnd:
+    """Returns why the callbacks have stopped the Trainer."""
+    for callback in callbacks:
+        if not isinstance(callback, EarlyStoppingCallback):
+            continue
+        if callback.early_stopping_patience_counter >= callback.early_stopping_patience:
+            return LoopEnd.EARLY_STOPPING
+    return LoopEnd.OTHER_STOP
 
 
 def _handles(callback: TrainerCallback, event: str) -> bool:

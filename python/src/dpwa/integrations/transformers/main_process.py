@@ -14,6 +14,7 @@ from .. import standby
 from ..main_process import MainProcessRole, locate, stamp_of
 from ..session import Session
 from . import checkpoints, internals
+from .callbacks import cause_of_stop
 
 
 class CheckpointState(NamedTuple):
@@ -122,7 +123,7 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
             if is_checkpoint_due:
                 internals.save_checkpoint(self._trainer)
 
-        self._session.end(save)
+        self._session.end(save, cause_of_stop(self._trainer.callback_handler.callbacks))
         absent = self.report_absent_best()
         if absent:
             self._forget_best_checkpoint()
