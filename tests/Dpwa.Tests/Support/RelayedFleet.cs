@@ -9,7 +9,7 @@ using Dpwa.Tests.Simulation;
 
 namespace Dpwa.Tests.Support;
 
-/// <summary>Workers behind NAT and their relay, in virtual time. Each step of a worker adds about 1 to each of its own weights.</summary>
+/// <summary>Workers behind NAT and their relays, in virtual time. Each step of a worker adds about 1 to each of its own weights.</summary>
 internal sealed class RelayedFleet : IDisposable
 {
     public static readonly TimeSpan Interval = TimeSpan.FromSeconds(5);
@@ -18,23 +18,29 @@ internal sealed class RelayedFleet : IDisposable
     private readonly DpwaOptions _options;
     private readonly bool _keeps;
 
-    public RelayedFleet(int workers, string method = "sparse", bool keeps = true, bool isBehindNat = true, string run = "")
+    public RelayedFleet(int workers, string method = "sparse", bool keeps = true, bool isBehindNat = true, string run = "", int relays = 1)
     {
-        _options = new DpwaOptions { Method = method, Run = run }.Workers(workers + 1);
+        _options = new DpwaOptions { Method = method, Run = run }.Workers(workers + relays);
         _keeps = keeps;
         RelayIndex = workers;
+        Relays = new Relay[relays];
+        HasToken = relays > 0;
         File = new(Path.Combine(_folder.Location, "run.safetensors"));
-        Cluster = new(_options, seed: 1, new() { Partitions = Partitions, BytesPerSecond = 1e7 })
+        Cluster = new(_options, seed: 1, new VirtualNetworkSettings { Partitions = Partitions, BytesPerSecond = 1e7 })
         {
-            IsDropped = (_, to) => isBehindNat && to != RelayIndex,
+            IsDropped = (_, to) => isBehindNat && to < RelayIndex,
         };
-        StartRelay();
+        for (int number = 0; number < relays; number++)
+            StartRelay(number);
     }
 
     public VirtualCluster Cluster { get; }
 
-    public Relay Relay { get; private set; } = null!;
+    public Relay[] Relays { get; }
 
+    public Relay Relay => Relays[0];
+
+    /// <summary>The machine of the first relay. Those of the workers come before it, and those of other relays after it.</summary>
     public int RelayIndex { get; }
 
     public KeptFile File { get; }
@@ -46,7 +52,7 @@ internal sealed class RelayedFleet : IDisposable
     public RecordingLogs Logs { get; } = new();
 
     /// <summary>false if the workers list each other, and do not know the relay.</summary>
-    public bool HasToken { get; init; } = true;
+    public bool HasToken { get; init; }
 
     public int Length { get; set; } = 4000;
 
@@ -56,11 +62,13 @@ internal sealed class RelayedFleet : IDisposable
 
     public ModelOffer Saved => Relay.ModelStore!.Saved;
 
-    public void StartRelay()
+    public void StartRelay() => StartRelay(0);
+
+    public void StartRelay(int number)
     {
         var options = new DpwaOptions { Run = _options.Run, Discovery = new() { Gossip = RelayIndex }, LoggerFactory = Logs };
-        Relay = Cluster.StartRelay(RelayIndex, options);
-        if (_keeps)
+        Relays[number] = Cluster.StartRelay(RelayIndex + number, options);
+        if (_keeps && number == 0)
             ModelStore.Start(Relay, File, Interval);
     }
 
@@ -71,13 +79,13 @@ internal sealed class RelayedFleet : IDisposable
         DpwaOptions options = _options with
         {
             Workers = [_options.Workers[rank]],
-            Discovery = new() { Gossip = RelayIndex, Seeds = [_options.Workers[RelayIndex].Address] },
+            Discovery = new() { Gossip = RelayIndex, Seeds = [.. _options.Workers.Skip(RelayIndex).Select(relay => relay.Address)] },
             LoggerFactory = Logs,
             Policies = Policies,
         };
         if (!HasToken)
             options = options with { Workers = [.. _options.Workers.Take(RelayIndex)], Discovery = null };
-        Workers.Add(new(Cluster, rank, Length, Steps, change(options))
+        Workers.Add(new PollingWorker(Cluster, rank, Length, Steps, change(options))
         {
             Train = weights =>
             {
@@ -88,7 +96,10 @@ internal sealed class RelayedFleet : IDisposable
         return Workers[^1];
     }
 
-    public PollingWorker[] StartAll() => [.. Enumerable.Range(0, RelayIndex).Select(Start)];
+    public PollingWorker[] StartAll() => StartAll(options => options);
+
+    public PollingWorker[] StartAll(Func<DpwaOptions, DpwaOptions> change) =>
+        [.. Enumerable.Range(0, RelayIndex).Select(rank => Start(rank, change))];
 
     /// <summary>Switches all workers off, and waits until their ranks would be free.</summary>
     public void LoseAll()
