@@ -209,8 +209,7 @@ public sealed class SavingTests : IDisposable
     private static void Write(string path, Scenario training, int secondsAgo)
     {
         File.WriteAllText(path, "weights");
-        if (training[0].Dpwa is null)
-            training.Connect(training[0]);
+        training.EnsureConnected(training[0]);
         File.SetLastWriteTimeUtc(path, training.Cluster.Host(0)!.GetUtcNow().UtcDateTime.AddSeconds(-secondsAgo));
     }
 }

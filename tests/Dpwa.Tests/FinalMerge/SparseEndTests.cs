@@ -30,7 +30,7 @@ public sealed class SparseEndTests : IDisposable
         fleet.Run(worker => worker.MergeAsync());
 
         Assert.InRange(fleet[0].MergeTime, 0.1, transfers);
-        Assert.Equal([0], fleet.Workers.Where(worker => worker.Result.HasFinalModel).Select(worker => worker.Rank));
+        Assert.Equal([0], fleet.Workers.Where(worker => worker.Result.HasFinalModel).Select(worker => worker.Index));
         Assert.Equal(4, fleet[0].Result.Summary.Workers.Count(share => share.Contribution == Contribution.Merged));
         Assert.All(fleet.Workers, worker => Assert.Equal(("w1", 0), (worker.Result.Summary.SavedBy, worker.Result.Missing.Count)));
         Assert.Empty(fleet.Warnings);
@@ -112,7 +112,7 @@ public sealed class SparseEndTests : IDisposable
     public void A_residual_is_enough_after_a_short_outage_unless_the_main_worker_was_cut_off(int rank, int steps, bool needsWeights)
     {
         using SparseFleet fleet = Trained(4);
-        fleet.Partitions.Add(new(rank, rank, fleet.Cluster.Now, fleet.Cluster.Now + steps * StepTime));
+        fleet.Partitions.Add(new(rank, rank, fleet.Cluster.Now, fleet.Cluster.Now + steps * SlowStep));
         fleet.Run(async worker =>
         {
             await worker.TrainAsync(steps);
@@ -136,7 +136,7 @@ public sealed class SparseEndTests : IDisposable
         float[] saved = Save(fleet[1]);
 
         Assert.Equal(!isChanged, fleet[1].Result.HasFinalModel);
-        Assert.Equal(isChanged ? nameof(LogMessages.SavesOwnWeights) : nameof(LogMessages.CollectsAgain), fleet.Warnings.Last().Event);
+        Assert.Equal(isChanged ? nameof(LogMessages.SavesOwnWeights) : nameof(LogMessages.CollectsAgain), fleet.Warnings[^1].Event);
         Assert.True(isChanged ? saved.SequenceEqual(own) : Distance(saved, mean) < 0.5 * Distance(own, mean));
     }
 
@@ -146,7 +146,7 @@ public sealed class SparseEndTests : IDisposable
     public void A_peers_transfer_time_excludes_its_time_in_the_queue(int secondsOfLast, int expected)
     {
         using var fleet = new SparseFleet(1);
-        RpcEndpoint endpoint = fleet[0].Dpwa.Worker.Parts.Endpoint;
+        RpcEndpoint endpoint = fleet.Connect(fleet[0]).Worker.Parts.Endpoint;
         fleet.Run(async _ => Assert.Equal(expected, (await endpoint.WhereAsync([10, 10, 10, secondsOfLast], 3, TakeAsync, true)).Length));
 
         async Task<bool> TakeAsync(int seconds)
@@ -162,7 +162,7 @@ public sealed class SparseEndTests : IDisposable
         using SparseFleet fleet = Trained(2);
         RpcEndpoint sender = fleet[1].Dpwa.Worker.Parts.Endpoint;
         sender.Owner = new MalformedAfterFirstFragment(sender.Owner!);
-        fleet.Cluster.Run(8 * StepTime);
+        fleet.Cluster.Run(8 * SlowStep);
         fleet.Run(worker => worker.TrainAsync(1), [fleet[0]]);
         float[] own = [.. fleet[0].Weights];
 
@@ -200,10 +200,10 @@ public sealed class SparseEndTests : IDisposable
         fleet.Cluster.IsDropped = (from, to) => Math.Min(from, to) == 0 && Math.Max(from, to) != 3;
         fleet.Run(worker => worker.TrainAsync(16));
         fleet.Cluster.Freeze(stale, frozen: true);
-        fleet.Run(worker => worker.TrainAsync(200), [.. fleet.Workers.Where(worker => worker.Rank != stale)]);
+        fleet.Run(worker => worker.TrainAsync(200), [.. fleet.Workers.Where(worker => worker.Index != stale)]);
         fleet.Cluster.Freeze(stale, frozen: false);
-        fleet.Cluster.Run(8 * StepTime);
-        float[] mean = MeanOf(fleet.Workers.Where(worker => worker.Rank != stale));
+        fleet.Cluster.Run(8 * SlowStep);
+        float[] mean = MeanOf(fleet.Workers.Where(worker => worker.Index != stale));
 
         fleet.Run(worker => worker.MergeAsync());
 
@@ -216,11 +216,11 @@ public sealed class SparseEndTests : IDisposable
     {
         using var fleet = new SparseFleet(3);
         fleet.Cluster.IsDropped = (from, to) => from != 1 && to != 1;
-        fleet[2].Scope = FinalModelScope.All;
+        fleet.Connect(fleet[2], fleet.Options with { FinalModel = FinalModelScope.All });
         fleet.Run(async worker =>
         {
-            await (worker.Rank < 2 ? worker.TrainByPlanAsync(60) : worker.TrainAsync(1));
-            await worker.UntilAsync(() => worker.Rank < 2 || worker.Dpwa.Worker.Parts.Heartbeats.View.Live.Any(peer => peer.HoldsModel));
+            await (worker.Index < 2 ? worker.TrainByPlanAsync(60) : worker.TrainAsync(1));
+            await worker.UntilAsync(() => worker.Index < 2 || worker.Dpwa.Worker.Parts.Heartbeats.View.Live.Any(peer => peer.HoldsModel));
             await worker.MergeAsync();
         });
 
@@ -238,10 +238,10 @@ public sealed class SparseEndTests : IDisposable
         Assert.NotEqual(saved, fleet[1].Weights);
         Array.ForEach(reconnects ? fleet.Workers : [], worker => worker.Close());
 
-        TimeSpan evaluated = fleet.Cluster.Now + 100 * StepTime;
+        TimeSpan evaluated = fleet.Cluster.Now + 100 * SlowStep;
         fleet.Run(async worker =>
         {
-            await worker.UntilAsync(() => worker.Rank > 0 || fleet.Cluster.Now > evaluated);
+            await worker.UntilAsync(() => worker.Index > 0 || fleet.Cluster.Now > evaluated);
             await worker.TrainAsync(1, rate: 0);
         });
 

@@ -1,47 +1,35 @@
 using System.Numerics.Tensors;
 using System.Runtime.InteropServices;
 using Dpwa.Simulation;
-using Dpwa.Simulation.Machines;
-using Dpwa.Tests.Simulation;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.FinalMerge;
 
 /// <summary>
-/// Workers with sparse gossip whose weights take random steps, on links that need 128 steps for the model, in virtual time.
+/// Workers with sparse gossip whose weights take random steps, on links that need 128 steps for the model. A test can write
+/// the program of each worker.
 /// </summary>
-internal sealed class SparseFleet : IDisposable
+internal sealed class SparseFleet : Fleet<SparseFleet.Worker>
 {
     /// <summary>The weights of the body, about those of the transformer in the benchmarks, and of the head.</summary>
     public const int Body = 110_000, Head = 256, Bytes = sizeof(float) * (Body + Head);
 
-    public static readonly TimeSpan StepTime = TimeSpan.FromSeconds(0.25), Transfer = 128 * StepTime;
+    public static readonly TimeSpan SlowStep = TimeSpan.FromSeconds(0.25), Transfer = 128 * SlowStep;
 
     public static readonly double Rate = Bytes / Transfer.TotalSeconds;
 
     private static readonly float[] Noise = Gaussian(2 * (Body + Head), seed: 1);
 
-    private readonly DpwaOptions _options;
-
     public SparseFleet(int workers, FinalModelScope scope = FinalModelScope.Saver)
+        : base(workers)
     {
         // As in the benchmarks, the small model stands for a large one, beside which heartbeats are rare.
         var timeout = TimeSpan.FromSeconds(workers <= 4 ? 2.5 : workers * 65536 / Rate);
-        _options = new DpwaOptions { Method = "sparse", FinalModel = scope, Timeout = timeout, Bootstrap = BootstrapSource.First }
-            .Workers(workers);
-        Cluster = new(_options, seed: 1, new() { BytesPerSecond = Rate, Partitions = Partitions });
-        Workers = [.. Enumerable.Range(0, workers).Select(rank => new Worker(this, rank))];
+        Options = new DpwaOptions { Method = "sparse", FinalModel = scope, Timeout = timeout, Bootstrap = BootstrapSource.First };
+        Network = new VirtualNetworkSettings { BytesPerSecond = Rate, Partitions = Partitions };
     }
 
-    public VirtualCluster Cluster { get; }
-
     public List<NetworkPartition> Partitions { get; } = [];
-
-    public Worker[] Workers { get; }
-
-    public Worker this[int rank] => Workers[rank];
-
-    public IEnumerable<LogEntry> Warnings => Workers.SelectMany(worker => worker.Logs.Warnings);
 
     public static float[] Gaussian(int count, int seed)
     {
@@ -64,28 +52,21 @@ internal sealed class SparseFleet : IDisposable
         return Cluster.Network.BytesBetweenHosts - before;
     }
 
-    public void Dispose() => Array.ForEach(Workers, worker => worker.Close());
+    protected override Worker CreateWorker(int index) => new(this, index) { Slowdown = SlowStep / StepTime };
 
-    internal sealed class Worker(SparseFleet fleet, int rank) : IParameterSet
+    internal sealed class Worker(SparseFleet fleet, int index) : FleetWorker(index), IParameterSet
     {
-        private readonly Random _random = new(rank);
-        private DpwaConnection? _dpwa;
+        private const float UsualRate = 0.001f;
+
+        private readonly Random _random = new(index);
+        private float _rate = UsualRate;
 
         public ParameterLayout Layout { get; } = new(
         [
             new("body", [Body], ElementType.Float32, TensorRole.Parameter), new("head", [Head], ElementType.Float32, TensorRole.Parameter),
         ]);
 
-        public int Rank => rank;
-
         public float[] Weights { get; } = Noise[..(Body + Head)];
-
-        public RecordingLogs Logs { get; } = new();
-
-        public FinalModelScope Scope { get; set; } = fleet._options.FinalModel;
-
-        public DpwaConnection Dpwa =>
-            _dpwa ??= fleet.Cluster.Connect(rank, this, fleet._options with { LoggerFactory = Logs, FinalModel = Scope });
 
         public MergeResult Result { get; private set; } = null!;
 
@@ -94,13 +75,18 @@ internal sealed class SparseFleet : IDisposable
 
         public Span<byte> Segment(int index) => MemoryMarshal.AsBytes(Weights.AsSpan(index == 0 ? ..Body : Body..));
 
-        public async Task TrainAsync(int steps, float rate = 0.001f)
+        public override void Learn() =>
+            TensorPrimitives.MultiplyAdd(Noise.AsSpan(_random.Next(Body), Weights.Length), _rate, Weights, Weights);
+
+        public async Task TrainAsync(int steps, float rate = UsualRate)
         {
+            _rate = rate;
+            fleet.EnsureConnected(this);
             for (int step = 0; step < steps; step++)
             {
                 await UntilAsync(() => Dpwa.Worker.TrySend(1, TimeSpan.Zero));
-                await fleet.Cluster.Events.Until(fleet.Cluster.Now + StepTime);
-                TensorPrimitives.MultiplyAdd(Noise.AsSpan(_random.Next(Body), Weights.Length), rate, Weights, Weights);
+                await fleet.Cluster.Events.Until(fleet.Cluster.Now + SlowStep);
+                Learn();
                 Dpwa.UpdateWait(1);
             }
         }
@@ -123,13 +109,14 @@ internal sealed class SparseFleet : IDisposable
         public async Task UntilAsync(Func<bool> isDone)
         {
             while (!isDone())
-                await fleet.Cluster.Events.Until(fleet.Cluster.Now + StepTime / 5);
+                await fleet.Cluster.Events.Until(fleet.Cluster.Now + SlowStep / 5);
         }
 
+        /// <summary>Ends the connection. The next training opens a new one.</summary>
         public void Close()
         {
-            _dpwa?.Dispose();
-            _dpwa = null;
+            Dpwa.Dispose();
+            Dpwa = null!;
         }
     }
 }

@@ -132,13 +132,13 @@ public sealed class StandbyTests : IDisposable
         _fleet.Partitions.Add(new(0, 0, _fleet.Cluster.Now, _fleet.Cluster.Now + TimeSpan.FromSeconds(secondsOfOutage)));
         _fleet.Run(async worker =>
         {
-            await worker.TrainAsync(stepsApart * (stepsApart < 0 ? worker.Rank - 2 : worker.Rank));
+            await worker.TrainAsync(stepsApart * (stepsApart < 0 ? worker.Index - 2 : worker.Index));
             await worker.MergeAsync(isLeaving: true);
             _ = StandByAsync(worker);
         });
 
         CodesAfter(seconds: 30);
-        Worker saver = Assert.Single(_fleet.Workers, worker => _codes[worker.Rank] == Saving.Returns);
+        Worker saver = Assert.Single(_fleet.Workers, worker => _codes[worker.Index] == Saving.Returns);
         Assert.True(saver.Result is { Saves: true, HasFinalModel: true });
         saver.Dpwa.Worker.Ended?.ReleaseStandbys(trainsAgain: false);
         Assert.Equal([Saving.Returns, 0, 0], CodesAfter(seconds: 5).Order());
@@ -148,7 +148,7 @@ public sealed class StandbyTests : IDisposable
     private void Train()
     {
         _fleet.Run(worker => worker.TrainAsync(30));
-        _fleet.Run(worker => MergeAsync(worker) is var merge && worker.Rank == 0 ? merge : Task.CompletedTask);
+        _fleet.Run(worker => MergeAsync(worker) is var merge && worker.Index == 0 ? merge : Task.CompletedTask);
 
         async Task MergeAsync(Worker worker)
         {
@@ -162,7 +162,7 @@ public sealed class StandbyTests : IDisposable
         int? code = null;
         await worker.UntilAsync(() => (code = worker.Result.StandBy(TimeSpan.Zero)) is not null);
         await worker.UntilAsync(() => worker.Dpwa.Worker.TryTakeFinalModel(TimeSpan.Zero));
-        _codes[worker.Rank] = code;
+        _codes[worker.Index] = code;
         if (!worker.Result.Saves)
             await worker.Dpwa.DisposeAsync();
     }

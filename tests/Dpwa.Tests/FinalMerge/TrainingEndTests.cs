@@ -35,7 +35,7 @@ public class TrainingEndTests
         void Reconnect(ScenarioWorker[] workers)
         {
             Array.ForEach(workers, worker => worker.Dpwa.Dispose());
-            Array.ForEach(workers, training.Connect);
+            Array.ForEach(workers, worker => training.Connect(worker));
         }
     }
 

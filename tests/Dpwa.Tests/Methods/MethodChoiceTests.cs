@@ -42,7 +42,7 @@ public class MethodChoiceTests
         using var run = new NoisyQuadratic(workers) { Network = NoisyQuadratic.Links(stepsPerModel) with { Latency = 0.00005 } };
         foreach (NoisyQuadratic.Worker worker in run.Workers)
         {
-            run.Connect(worker.Index);
+            run.Connect(worker);
             if (hasOwnData)
                 worker.Dpwa.Worker.BeginPlan(new PlanRequest(DataKind.Own, LengthUnit.Epochs, Length: 1, Samples: 1000, Batch: 1));
         }
@@ -97,7 +97,7 @@ public class MethodChoiceTests
     public void Of_workers_that_start_together_the_lowest_rank_chooses(int limited, string method)
     {
         using var run = new NoisyQuadratic(3) { Options = new() };
-        run.Connect(limited, static options => options with { MaxUpload = 1000 });
+        run.Connect(run[limited], run.Options with { MaxUpload = 1000 });
         run.Train(5, only: [2, 1, 0]);
 
         AssertMethod(method, run);
@@ -110,7 +110,7 @@ public class MethodChoiceTests
     {
         using var run = new NoisyQuadratic(2) { Options = new() { MaxUpload = limitOfRun } };
         run.Train(100, only: [1]);
-        run.Connect(0, options => options with { MaxUpload = limitOfJoiner });
+        run.Connect(run[0], run.Options with { MaxUpload = limitOfJoiner });
         run.Train(20);
 
         AssertMethod(method, run);
@@ -131,8 +131,8 @@ public class MethodChoiceTests
         }
 
         using var run = new NoisyQuadratic(2) { Options = new() };
-        run.Connect(0);
-        run.Connect(1, options => options with { Method = named });
+        run.Connect(run[0]);
+        run.Connect(run[1], run.Options with { Method = named });
         Array.ForEach(run.Workers, worker => DpwaCheckpoint.Load(checkpoint, worker.Dpwa));
         run.Train(5);
 

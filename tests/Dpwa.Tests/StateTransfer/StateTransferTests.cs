@@ -15,12 +15,12 @@ public class StateTransferTests
     {
         using var fleet = new SparseFleet(4);
         foreach (Worker worker in fleet.Workers)
-            Gaussian(Head, seed: 10 + worker.Rank).CopyTo(worker.Weights, Body);
+            Gaussian(Head, seed: 10 + worker.Index).CopyTo(worker.Weights, Body);
         float[] first = fleet[0].Weights[Body..];
 
         fleet.Run(async worker =>
         {
-            await worker.UntilAsync(() => fleet.Cluster.Now >= (worker.Rank == 0 ? delayOfFirst : delayOfOthers) * StepTime);
+            await worker.UntilAsync(() => fleet.Cluster.Now >= (worker.Index == 0 ? delayOfFirst : delayOfOthers) * SlowStep);
             await worker.TrainAsync(20);
         });
 
@@ -35,7 +35,7 @@ public class StateTransferTests
     public void Of_the_workers_that_are_slightly_late_only_the_saver_copies_the_model(int late, bool copies)
     {
         using var fleet = new SparseFleet(3);
-        fleet.Run(worker => worker.TrainAsync(20), [.. fleet.Workers.Where(worker => worker.Rank != late)]);
+        fleet.Run(worker => worker.TrainAsync(20), [.. fleet.Workers.Where(worker => worker.Index != late)]);
 
         Assert.Equal(copies, fleet.Run(worker => worker.TrainAsync(1, rate: 0), [fleet[late]]) > Bytes / 2);
     }
@@ -62,7 +62,7 @@ public class StateTransferTests
         float before = Distance(fleet[3].Weights, fleet[0].Weights);
         TimeSpan began = fleet.Cluster.Now;
         if (helperDies)
-            fleet.Cluster.After(Transfer / 5, () => fleet.Cluster.Kill(fleet.Workers[..3].MinBy(SentToJoiner)!.Rank));
+            fleet.Cluster.After(Transfer / 5, () => fleet.Cluster.Kill(fleet.Workers[..3].MinBy(SentToJoiner)!.Index));
 
         fleet.Run(worker => worker.TrainAsync(1, rate: 0), [fleet[3]]);
 

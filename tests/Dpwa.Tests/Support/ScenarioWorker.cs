@@ -7,15 +7,17 @@ namespace Dpwa.Tests.Support;
 /// One worker of a <see cref="Scenario"/>: a <see cref="SmallNet"/> of any element type, and an optimizer that creates its state in its
 /// first step, as those of PyTorch do.
 /// </summary>
-internal sealed class ScenarioWorker : IParameterSet
+internal sealed class ScenarioWorker : FleetWorker, IParameterSet
 {
     private readonly Scenario _scenario;
     private readonly Random _random;
     private readonly byte[] _weights;
 
     public ScenarioWorker(Scenario scenario, int index)
+        : base(index)
     {
-        (_scenario, Index, _random) = (scenario, index, new Random(scenario.Seed * 100 + index));
+        _scenario = scenario;
+        _random = new Random(scenario.Seed * 100 + index);
         Rate = scenario.UsesAdam ? 0.003 : 0.02;
         TensorInfo weights = new("w", [SmallNet.Length], scenario.Type, TensorRole.Parameter);
         Layout = new([weights]);
@@ -23,16 +25,7 @@ internal sealed class ScenarioWorker : IParameterSet
         Initialize(scenario.Seed);
     }
 
-    public int Index { get; }
-
     public ParameterLayout Layout { get; }
-
-    public DpwaConnection Dpwa { get; set; } = null!;
-
-    public RecordingLogs Logs { get; } = new();
-
-    /// <summary>The results of all steps so far.</summary>
-    public List<UpdateResult> Results { get; } = [];
 
     public int Step => Results.Count;
 
@@ -44,20 +37,13 @@ internal sealed class ScenarioWorker : IParameterSet
 
     public double Rate { get; set; }
 
-    public double ReportedLoss { get; set; } = 1;
-
     public int BatchSize { get; set; } = 16;
 
     /// <summary>The factor of the loss, and so of the gradients.</summary>
     public double LossScale { get; set; } = 1;
 
-    /// <summary>How many times longer than usual a step takes.</summary>
-    public double Slowdown { get; set; } = 1;
-
     /// <summary>The optimizer's state: the two moments and the step count. null before the first step, and after a reset.</summary>
     public float[][]? Optimizer { get; set; }
-
-    public WorkerDecisions Decisions => Dpwa.Status.Decisions;
 
     public double Accuracy => _scenario.Data.Accuracy(Weights);
 
@@ -100,7 +86,7 @@ internal sealed class ScenarioWorker : IParameterSet
     public int Count(UpdateOutcome outcome, int from = 0) => Results.Skip(from).Count(result => result.Outcome == outcome);
 
     /// <summary>Trains on a batch. With the rate 0, nothing changes, as while gradients are accumulated.</summary>
-    public void Learn()
+    public override void Learn()
     {
         if (Rate == 0)
             return;

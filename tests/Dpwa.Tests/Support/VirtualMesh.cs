@@ -16,10 +16,11 @@ internal sealed class VirtualMesh : IDisposable
     private readonly List<DpwaConnection> _all = [];
 
     /// <summary>Creates a cluster in which no worker runs yet.</summary>
-    public VirtualMesh(int count, DpwaOptions? options = null, VirtualNetworkSettings? network = null)
+    public VirtualMesh(int count, DpwaOptions? options = null, VirtualNetworkSettings? network = null, int seed = 1)
     {
         Options = (options ?? new()).Workers(count);
-        (Cluster, Workers) = (new(Options, seed: 1, network), new DpwaConnection[count]);
+        Cluster = new VirtualCluster(Options, seed, network);
+        Workers = new DpwaConnection[count];
     }
 
     public DpwaOptions Options { get; }
@@ -55,9 +56,10 @@ internal sealed class VirtualMesh : IDisposable
     }
 
     /// <inheritdoc cref="VirtualCluster.Connect"/>
-    public DpwaConnection Connect(int index, IParameterSet? parameters = null, DpwaOptions? options = null)
+    public DpwaConnection Connect(int index, IParameterSet? parameters = null, DpwaOptions? options = null, bool isRestarted = false)
     {
-        _all.Add(Workers[index] = Cluster.Connect(index, parameters, options));
+        Workers[index] = Cluster.Connect(index, parameters, options, isRestarted);
+        _all.Add(Workers[index]);
         return Workers[index];
     }
 

@@ -21,7 +21,7 @@ public sealed class RejectionTests
         using var training = new Scenario(2);
         ScenarioWorker first = training[1 - rejected];
         training.StartLoop(first, OneEpoch, _read.AddRange);
-        RunUntil(training, () => first.Step > after);
+        training.RunUntil(() => first.Step > after);
         training.Connect(training[rejected]);
 
         Assert.Matches(difference, ErrorOf(() => training[rejected].Dpwa.Batches(samples, 8, epochs).First()));
@@ -35,7 +35,7 @@ public sealed class RejectionTests
     {
         using var training = new Scenario(2);
         training.StartLoop(training[0], OneEpoch);
-        RunUntil(training, () => training[0].Step > 0);
+        training.RunUntil(() => training[0].Step > 0);
         using DpwaConnection other = training.Cluster.Connect(1, new ScenarioWorker(new(2) { Type = ElementType.Float16 }, 1));
 
         Assert.Matches("another model: tensor .*float16.* here", ErrorOf(() => OneEpoch(other).First()));
@@ -58,7 +58,7 @@ public sealed class RejectionTests
     {
         using Scenario training = InSecondTraining();
         Array.ForEach(training.Workers[1..], worker => training.Connect(worker, isRestarted: true));
-        RunUntil(training, () => training[0].Step > 250);
+        training.RunUntil(() => training[0].Step > 250);
 
         Assert.All(training.Workers[1..], worker =>
             Assert.Matches("w1 .* training 2 .* training 1", ErrorOf(() => OneEpoch(worker.Dpwa).Count(_ => Step(worker)))));
@@ -74,7 +74,7 @@ public sealed class RejectionTests
         using Scenario training = InSecondTraining();
         DpwaCheckpoint.Save(folder["checkpoint"], training[0].Dpwa);
         training.Connect(training[1], isRestarted: true);
-        RunUntil(training, () => training[0].Step > 200);
+        training.RunUntil(() => training[0].Step > 200);
 
         DpwaCheckpoint.Load(folder["checkpoint"], training[1].Dpwa);
         training.StartLoop(training[1], OneEpoch, _read.AddRange);
@@ -95,15 +95,6 @@ public sealed class RejectionTests
         return true;
     }
 
-    private static void RunUntil(Scenario training, Func<bool> holds)
-    {
-        while (!holds())
-        {
-            Assert.True(training.Cluster.Now < TimeSpan.FromHours(1));
-            training.Cluster.RunNext();
-        }
-    }
-
     /// <summary>Returns a run of whose three workers only the first is left.</summary>
     private Scenario InSecondTraining()
     {
@@ -115,7 +106,7 @@ public sealed class RejectionTests
         training[0].Dpwa.Dispose();
         training.Connect(training[0]);
         training.StartLoop(training[0], OneEpoch, _read.AddRange);
-        RunUntil(training, () => _read.Count >= 160);
+        training.RunUntil(() => _read.Count >= 160);
         return training;
     }
 }

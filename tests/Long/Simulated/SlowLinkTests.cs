@@ -7,7 +7,7 @@ using Dpwa.Tests.Support;
 using Dpwa.Tests.Tensors.Staging;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
-using static Dpwa.Tests.Tensors.Staging.DeviceCluster;
+using static Dpwa.Tests.Support.Fleet<Dpwa.Tests.Tensors.Staging.DeviceWorker>;
 
 namespace Dpwa.Long.Tests.Simulated;
 
@@ -112,7 +112,7 @@ public class SlowLinkTests
         BootstrapResult result = cluster.Connect(cluster[1]).Bootstrap();
 
         Assert.Equal(Bytes, result.Bytes);
-        cluster.Train(60, only: 1);
+        cluster.Train(60, only: [1]);
         Assert.Equal([0.0], cluster.Workers.Select(worker => worker.Decisions.DiscardedSteps).Distinct());
         Assert.All(cluster.Workers, worker => Assert.Equal("sparse", worker.Decisions.Method));
         Assert.All(cluster.Workers, worker => Assert.True(worker.Results.Count(step => step.Outcome == UpdateOutcome.Averaged) > 30));

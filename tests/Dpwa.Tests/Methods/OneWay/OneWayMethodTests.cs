@@ -61,7 +61,7 @@ public class OneWayMethodTests
     public void Workers_with_different_methods_do_not_mix_and_say_why()
     {
         using var run = new NoisyQuadratic(2);
-        run.Connect(1, static options => options with { Method = GossipMethods.GoSgd });
+        run.Connect(run[1], run.Options with { Method = GossipMethods.GoSgd });
         run.Train(50);
 
         Assert.Equal(NoisyQuadratic.LossAlone(50), run[0].Loss);

@@ -140,7 +140,7 @@ public class SparseTests
         (double Own, double Listener) joined = default;
         run.Cluster.After(NoisyQuadratic.StepTime, () =>
         {
-            run.Connect(2);
+            run.Connect(run[2]);
             Assert.True(run[2].Dpwa.Bootstrap().HasModel);
             joined = (run[2].Loss, run[1].Loss);
         });

@@ -29,7 +29,7 @@ public class UnequalWorkerTests
         cluster[1].Device[0] = [.. initial.Select((x, i) => i % 2 == 1 ? x + 0.01f : x)];
 
         cluster.Start(cluster[0], 120);
-        cluster.Train(120 / slowdown, only: 1);
+        cluster.Train(120, only: [1]);
 
         // Gossip shrinks a residual, but only a reset makes it 0. In many more steps, it would shrink below the rounding error.
         float[][] moved = [.. cluster[1].Device[0].Zip(initial, (now, first) => now - first).Chunk(2)];
@@ -45,7 +45,7 @@ public class UnequalWorkerTests
         int before = slow.Synchronizations;
 
         cluster.Start(fast, 200);
-        cluster.Train(50, only: 1);
+        cluster.Train(200, only: [1]);
 
         Assert.Equal(before, slow.Synchronizations);
         Assert.Equal((IDeviceQueue.MinBuffers, IDeviceQueue.MinBuffers + 2), (fast.Buffers, slow.Buffers));
@@ -122,7 +122,8 @@ public class UnequalWorkerTests
             worker.BufferBytes = bufferBytes;
         Array.ForEach(cluster.Workers, worker => worker.Learns = _ => false);
         cluster[1].Slowdown = slowdown;
-        cluster.Train(3);
+        cluster.Start(cluster[0], 3);
+        cluster.Train(3 * slowdown, only: [1]);
         cluster.Cluster.Run(DeviceCluster.StepTime);
         Array.ForEach(cluster.Workers, worker => worker.Learns = _ => true);
         return cluster;

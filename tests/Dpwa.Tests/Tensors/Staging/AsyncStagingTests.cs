@@ -62,7 +62,7 @@ public class AsyncStagingTests
         using DeviceCluster cluster = Start(workers: 2);
         cluster.Train(20);
         cluster[1].Drift = 0.001f;
-        cluster.Train(3, only: 1);
+        cluster.Train(3, only: [1]);
 
         // Another swap would prepare the correction anew.
         cluster[0].Dpwa.RemovePeer("w2");
@@ -71,7 +71,7 @@ public class AsyncStagingTests
 
         Array.ForEach(cluster[0].Device, tensor => tensor.AsSpan().Fill(5));
         cluster[0].Dpwa.WeightsLoaded();
-        cluster.Train(3, only: 0);
+        cluster.Train(3, only: [0]);
         Devices(cluster)[0].Drain();
 
         // Each step has changed one of 16 values.
@@ -84,10 +84,10 @@ public class AsyncStagingTests
         using DeviceCluster cluster = Start(workers: 2);
         (Devices(cluster)[0].Lag, cluster[1].Drift) = (2, 0.001f);
         double initial = cluster[0].Device[1].Average();
-        cluster.Train(1, only: 0);
+        cluster.Train(1, only: [0]);
         cluster[0].Dpwa.RemovePeer("w2");
         cluster.Connect(cluster[1]).RemovePeer("w1");
-        cluster.Train(300, only: 1);
+        cluster.Train(300, only: [1]);
         cluster[0].Dpwa.AddPeer(cluster.Options.Workers[1]);
         cluster[1].Dpwa.AddPeer(cluster.Options.Workers[0]);
         cluster[1].Drift = 0;
@@ -105,8 +105,8 @@ public class AsyncStagingTests
         using DeviceCluster cluster = Start(workers: 4);
         (cluster[0].Slowdown, cluster[0].Drift) = (slowdown, 0.001f);
         float[] initial = [.. cluster[0].Device[1]];
-        cluster.Start(cluster[0], 400 / slowdown);
-        cluster.Train(400, 1, 2, 3);
+        cluster.Start(cluster[0], 400);
+        cluster.Train(400, only: [1, 2, 3]);
 
         // Each worker has a quarter of the drift, except for that of the last steps.
         double expected = 0.1 / slowdown;

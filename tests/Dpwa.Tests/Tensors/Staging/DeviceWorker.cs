@@ -5,15 +5,17 @@ using Dpwa.Tests.Support;
 namespace Dpwa.Tests.Tensors.Staging;
 
 /// <summary>A model on a device. Host memory that was not staged is full of NaNs, so any use of it shows.</summary>
-internal class DeviceWorker : IParameterSet
+internal class DeviceWorker : FleetWorker, IParameterSet
 {
     private readonly byte[][] _host;
     private readonly Random _random;
     private TensorRange[] _loaded = [];
 
     public DeviceWorker(ParameterLayout layout, int index)
+        : base(index)
     {
-        (Layout, Index, _random) = (layout, index, new(index));
+        Layout = layout;
+        _random = new Random(index);
         Device = [.. layout.Tensors.Select(tensor => Normal.Values((int)tensor.Elements, 1))];
         Learned = [.. Device.Select(tensor => new double[tensor.Length])];
         _host = [.. layout.Tensors.Select(tensor => new byte[tensor.ByteLength])];
@@ -22,16 +24,6 @@ internal class DeviceWorker : IParameterSet
     }
 
     public ParameterLayout Layout { get; }
-
-    public int Index { get; }
-
-    public DpwaConnection Dpwa { get; set; } = null!;
-
-    public RecordingLogs Logs { get; } = new();
-
-    public List<UpdateResult> Results { get; } = [];
-
-    public bool IsTraining { get; set; }
 
     /// <summary>The amount that each step adds to all values.</summary>
     public float Drift { get; set; }
@@ -45,9 +37,6 @@ internal class DeviceWorker : IParameterSet
     /// <summary>Returns true for the indices in each tensor that steps change.</summary>
     public Func<int, bool> Learns { get; set; } = _ => true;
 
-    /// <summary>How many times longer than usual its steps take.</summary>
-    public int Slowdown { get; set; } = 1;
-
     /// <summary>The float32 tensors.</summary>
     public float[][] Device { get; }
 
@@ -59,10 +48,8 @@ internal class DeviceWorker : IParameterSet
 
     public int OptimizerRepairs { get; private set; }
 
-    public WorkerDecisions Decisions => Dpwa.Status.Decisions;
-
     /// <summary>Adds noise to one of 16 values, and the drift to all.</summary>
-    public virtual void Step()
+    public override void Learn()
     {
         for (int tensor = 0; tensor < Device.Length; tensor++)
         {

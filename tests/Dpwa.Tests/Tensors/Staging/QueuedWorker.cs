@@ -41,7 +41,7 @@ internal sealed class QueuedWorker(ParameterLayout layout, int index, VirtualClu
 
     public void WantBuffers(int count) => _wantedBuffers = Math.Min(count, IDeviceQueue.MaxBuffers);
 
-    public override void Step() => Enqueue(base.Step);
+    public override void Learn() => Enqueue(base.Learn);
 
     public override void Synchronize()
     {

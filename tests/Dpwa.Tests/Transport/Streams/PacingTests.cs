@@ -126,7 +126,7 @@ public class PacingTests
         const int limit = 800;
         var options = new DpwaOptions { Method = GossipMethods.AdPsgd, MaxUpload = 8 * limit / 1e6, Timeout = TimeSpan.FromMinutes(5) };
         using var run = new NoisyQuadratic(2) { Options = options };
-        run.Connect(1);
+        run.Connect(run[1]);
 
         run.Train(300, only: [0]);
 
