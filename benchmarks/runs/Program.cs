@@ -2,12 +2,14 @@
 //
 //   runs record FILE FIRST COUNT [SCENARIO...]    runs COUNT seeds of each scenario, and adds the results that FILE lacks
 //   runs compare BEFORE AFTER                     compares two such files, seed by seed
+//   runs show SCENARIO SEED                       prints the faults, the logs and the summary of one run
 //
 // Record one file in a checkout of each version. The comparison exits with 1 if the second has a new failure, or repeats or
 // loses more samples. A change that is not meant to alter the behavior must also report that all weights are identical.
 using System.Globalization;
 using System.Text.Json;
 using Dpwa.Tests.Runs;
+using Dpwa.Tests.Support;
 using Runs;
 
 switch (args)
@@ -18,14 +20,35 @@ switch (args)
         return 0;
     case ["compare", string before, string after]:
         return Comparison.Print(Read(before), Read(after)) ? 0 : 1;
+    case ["show", string scenario, string seed]:
+        Show(scenario, Number(seed));
+        return 0;
     default:
-        Console.Error.WriteLine("Usage: runs record FILE FIRST COUNT [SCENARIO...] | runs compare BEFORE AFTER");
+        Console.Error.WriteLine("Usage: runs record FILE FIRST COUNT [SCENARIO...] | compare BEFORE AFTER | show SCENARIO SEED");
         return 2;
 }
 
 static int Number(string text) => int.Parse(text, CultureInfo.InvariantCulture);
 
 static SeedResult[] Read(string file) => [.. File.ReadLines(file).Select(line => JsonSerializer.Deserialize<SeedResult>(line)!)];
+
+static void Show(string scenario, int seed)
+{
+    using var run = new SimulatedRun(RunScenario.All[scenario], seed);
+    run.Run();
+    Console.WriteLine($"{run.Method}: {string.Join("; ", run.History)}");
+    foreach (SimulatedWorker worker in run.Workers)
+    {
+        Console.WriteLine($"\n{worker.Name}, from {worker.StartedAt.TotalSeconds:0.#} s: {worker.StepTimes.Count} steps of {worker.Batch}");
+        foreach (LogEntry line in worker.Logs.Lines)
+            Console.WriteLine($"  {line}");
+    }
+
+    foreach (Save save in run.Saves)
+        Console.WriteLine($"\n{save.Summary}\nIn truth, the weights lack {new MissingSamples(run, save).Share:P1} of the samples.");
+    foreach (string broken in RunChecker.Check(run))
+        Console.WriteLine($"\nBroken: {broken}");
+}
 
 static void Record(string file, IEnumerable<int> seeds, string[] scenarios)
 {

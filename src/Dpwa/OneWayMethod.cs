@@ -25,7 +25,8 @@ public abstract class OneWayMethod
 
     /// <summary>
     /// Whether the method needs all workers to have nearly the same model. If so, a worker that is far behind, or has started from other
-    /// weights, copies a peer's anchor instead of receiving its messages. The default is true.
+    /// weights, copies a peer's anchor instead of receiving its messages. Otherwise, only a worker that has not received any does,
+    /// if it is far behind. The default is true.
     /// </summary>
     public virtual bool RequiresCommonModel => true;
 

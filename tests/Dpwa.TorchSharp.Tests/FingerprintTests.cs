@@ -47,6 +47,6 @@ public sealed class FingerprintTests
             nn.Sequential(frozen, head), optimizer, loader, 1, options: new() { Connect = set => cluster.Connect(0, set) });
         Assert.Equal(0, training.Epoch);
         WorkerParts worker = training.Adapter.Connection.Worker.Parts;
-        return (worker.Entry.Experiment.Published, worker.Data.Own.Content);
+        return (worker.Entry.Experiment.Published, worker.Sessions.Current.Data.Own.Content);
     }
 }

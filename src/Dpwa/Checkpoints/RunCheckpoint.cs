@@ -7,7 +7,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Checkpoints;
 
-/// <summary>The state of a run in a checkpoint: the model's lineage and ledger, and the <see cref="RunDescription"/>.</summary>
+/// <summary>The state of a run in a checkpoint: the model's ledger, and the <see cref="RunDescription"/>.</summary>
 /// <remarks>
 /// The program saves its checkpoints in its own format. The engine's part is therefore one Base64 text in the
 /// <see cref="CheckpointState"/>, which the program stores without interpreting it. <see cref="Capture"/> creates that
@@ -20,8 +20,7 @@ internal static class RunCheckpoint
     {
         RunDescription run = entry.Describe(isForCheckpoint: true);
         var state = new CheckpointState(history.Version.Clock, history.Step);
-        ushort lineage = run.Header.Run.IsResumable ? history.Version.Lineage : default;
-        var contents = new Contents(lineage, entry.Source, history.LiveLedger(copy: new Ledger()), run);
+        var contents = new Contents(entry.Source, history.LiveLedger(copy: new Ledger()), run);
         return new Lazy<CheckpointState>(() => state with { Run = Encode(contents) });
     }
 
@@ -39,7 +38,7 @@ internal static class RunCheckpoint
     public static void Import(CheckpointState state, ReplicaHistory history, RunEntry entry)
     {
         Contents? saved = TryDecode(state.Run);
-        history.Restore(state, saved?.Lineage ?? 0, saved?.Ledger);
+        history.Restore(state, saved?.Ledger);
         entry.Experiment.HasCheckpoint = true;
         entry.Experiment.Restored = saved?.Run.Fingerprints ?? [];
         if (saved is not null)
@@ -53,10 +52,9 @@ internal static class RunCheckpoint
 
     private static string Encode(Contents contents)
     {
-        const int roomForLineageAndSource = 16;
-        byte[] bytes = new byte[roomForLineageAndSource + LedgerFormat.MaxBytes(contents.Ledger)];
+        const int roomForSource = 16;
+        byte[] bytes = new byte[roomForSource + LedgerFormat.MaxBytes(contents.Ledger)];
         var writer = new WireWriter(bytes);
-        writer.Fixed(contents.Lineage);
         writer.Fixed(contents.Source.Scope);
         writer.Fixed(contents.Source.Training);
         writer.Fixed(contents.Source.Rank);
@@ -67,12 +65,11 @@ internal static class RunCheckpoint
     private static Contents? TryDecode(string text)
     {
         var reader = new WireReader(Base64.IsValid(text) ? Convert.FromBase64String(text) : []);
-        ushort lineage = reader.Fixed<ushort>();
         var source = new CheckpointSource(reader.Fixed<ulong>(), reader.Fixed<byte>(), reader.Fixed<int>());
         var ledger = new Ledger();
         LedgerFormat.Read(ref reader, ledger);
-        return RunDescription.TryRead(reader) is { } run ? new Contents(lineage, source, ledger, run) : null;
+        return RunDescription.TryRead(reader) is { } run ? new Contents(source, ledger, run) : null;
     }
 
-    private sealed record Contents(ushort Lineage, CheckpointSource Source, Ledger Ledger, RunDescription Run);
+    private sealed record Contents(CheckpointSource Source, Ledger Ledger, RunDescription Run);
 }

@@ -154,7 +154,7 @@ internal sealed class Contributor(
 
     /// <summary>Returns the number of failures at which the peer is given up.</summary>
     /// <remarks>
-    /// Connecting is retried only if the record has a live entry for the peer. Such a peer may be behind NAT, and then
+    /// Connecting is retried only if the membership table has a live entry for the peer. Such a peer may be behind NAT, and then
     /// connects by itself when it learns that this worker is the saver.
     /// </remarks>
     private static int AttemptsFor(Failure failure, WorkerEntry? entry)

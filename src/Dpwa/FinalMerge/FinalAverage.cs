@@ -70,17 +70,17 @@ internal sealed class FinalAverage(
     }
 
     /// <summary>
-    /// Returns the peers to ask, first those with a direct route and the most steps. The record of a large cluster lacks most workers,
-    /// so each peer is asked unless it is known to have no model to give.
+    /// Returns the peers to ask, first those with a direct route and the most steps. The membership table of a large cluster lacks most
+    /// workers, so each peer is asked unless it is known to have no model to give.
     /// </summary>
     private List<Contributor> Candidates()
     {
-        MergeView record = members.View;
+        MergeView view = members.View;
         return
         [
             .. from peer in context.Peers.Ids.Except(_ownerVerdicts.Keys).Select(context.Peers.Record).OfType<PeerRecord>()
-               let entry = record.FindAwaited(peer.Id)
-               where !record.IsGone(peer.Id) && entry is null or { Stage: not RunStage.Training, HoldsModel: false }
+               let entry = view.FindAwaited(peer.Id)
+               where !view.IsGone(peer.Id) && entry is null or { Stage: not RunStage.Training, HoldsModel: false }
                orderby peer.IsUnreachable && !transport.IsConnected(peer.Id), entry?.Steps descending
                select new Contributor(context, transport, heartbeats, members, _layout, peer),
         ];
@@ -102,7 +102,7 @@ internal sealed class FinalAverage(
                 .WhereAsync(group, MaxProfiles, peer => peer.TryFetchProfileAsync(), skipsSlow: !needsAll).ConfigureAwait(false);
 
             // The most complete model comes first, so that this worker copies only one.
-            foreach (Contributor peer in described.OrderByDescending(peer => peer.Profile!.Ledger.Progress))
+            foreach (Contributor peer in described.OrderByDescending(peer => peer.Profile!.History.Progress))
             {
                 IEnumerable<Contributor> voters = peers.Where(one => one.Profile is not null).Take(MaxProfiles);
                 (Contribution ownVerdict, Contribution peerVerdict) = judge.Judge(own, peer, voters);

@@ -11,7 +11,7 @@ namespace Dpwa.FinalMerge;
 /// <summary>Downloads the final model by the ordinary state transfer, from any peer that has it.</summary>
 /// <remarks>
 /// <see cref="RunEnd"/> calls this class when the worker needs the weights of an announced final model. A <i>holder</i>
-/// is a peer whose heartbeat says that it has them. After a failed attempt, the worker waits for the record to change,
+/// is a peer whose heartbeat says that it has them. After a failed attempt, the worker waits for the membership table to change,
 /// and chooses a holder again. After a successful one, it becomes a holder itself, so that the saver need not serve all
 /// peers.
 /// </remarks>
@@ -30,9 +30,9 @@ internal sealed class FinalDownload(
         {
             Arrived = (_, _, _) => lastAnswerAt = context.Now,
         };
-        while (members.View is { Self.HoldsModel: false } record)
+        while (members.View is { Self.HoldsModel: false } view)
         {
-            WorkerEntry? holder = ChooseHolder(record, final);
+            WorkerEntry? holder = ChooseHolder(view, final);
             bool isOverdue = context.Now > lastAnswerAt + context.Deadline + context.Options.OutageTimeout;
             if (holder is null || isOverdue || final.Id == Rejected || context.IsClosing)
                 return false;
@@ -45,14 +45,14 @@ internal sealed class FinalDownload(
             if (model?.Body is not null && model.Info.Incarnation == holder.Incarnation)
                 Commit(model, final);
             else
-                await heartbeats.WhenChangedAsync(record.Members).ConfigureAwait(false);
+                await heartbeats.WhenChangedAsync(view.Members).ConfigureAwait(false);
         }
 
         return true;
     }
 
     /// <summary>Returns a random peer that has the weights, preferably one that is connected; null if there is none.</summary>
-    private WorkerEntry? ChooseHolder(MergeView record, FinalModel final) => record.Awaited
+    private WorkerEntry? ChooseHolder(MergeView view, FinalModel final) => view.Awaited
         .Where(peer => peer.HoldsModel && peer.Accepted == final.Id.Nonce)
         .MinBy(peer => (!transport.IsConnected(peer.Id), context.Peers.NextRandom()));
 

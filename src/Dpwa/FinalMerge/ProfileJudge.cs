@@ -16,9 +16,12 @@ namespace Dpwa.FinalMerge;
 internal sealed class ProfileJudge(
     WorkerContext context, MergeMembers members, Replica replica, ModelComparison comparison, DecisionLog decisions)
 {
-    private ClusterPace Pace => comparison.Pace with { Workers = members.View.Awaited.Length + 1 };
-
-    private double Slack => Staleness.SlackOf(Pace, context.Options);
+    private Situation Situation => comparison.Situation with
+    {
+        Occasion = Occasion.FinalMerge,
+        LiveWorkers = members.View.Awaited.Length + 1,
+        StepsPerTransfer = comparison.StepsPerSwap,
+    };
 
     /// <summary>Returns the verdicts on the saver's model and on a peer's. At least one of them is merged.</summary>
     /// <param name="saver">The model of the saver.</param>
@@ -30,7 +33,7 @@ internal sealed class ProfileJudge(
         ModelProfile theirs = peer.Profile!;
         WorkerLog log = context.Log.Visible;
         peer.SendsResidual = ShareAnchor(saver, theirs) && !NeedsWeights(own.Ledger, theirs.Ledger);
-        ExchangeAction action = Decide(own, theirs, peer.SendsResidual);
+        ExchangeAction action = Reconciler.Decide(own.History, theirs.History with { SendsResidual = peer.SendsResidual }, Situation);
         OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info, theirs.Info.Sender) with { Majority = Votes(theirs) - Votes(own) };
         CommitResult result = action == ExchangeAction.KeepOwn ? default : replica.JudgeFinal(own.DistanceTo(theirs), evidence);
         if (!result.IsApplied)
@@ -65,7 +68,7 @@ internal sealed class ProfileJudge(
         if (!own.HasResidual || !theirs.HasResidual || saver.Residual!.HasStaleAnchor)
             return false;
         bool hasSameStart = !own.Info.Version.InitialWeights.DifferFrom(theirs.Info.Version.InitialWeights);
-        return hasSameStart && theirs.Ledger.StepsUnknownTo(own.Ledger) <= Slack;
+        return hasSameStart && !Reconciler.IsStale(own.Ledger, theirs.Ledger, Situation);
     }
 
     private void LogDecision(ExchangeAction action, OwnContribution saver, Contributor peer)
@@ -102,43 +105,4 @@ internal sealed class ProfileJudge(
         bool closesGaps = withWeights.IsFull || withWeights.Samples > withResidual.Samples + own.Tolerance;
         return isLastChance && closesGaps;
     }
-
-    /// <summary>Decides whether both models go into the mean. The most complete one is never diluted with one that lacks much.</summary>
-    private ExchangeAction Decide(ModelProfile own, ModelProfile theirs, bool sendsResidual)
-    {
-        ExchangeAction action = Staleness.DecideInMerge(own.History, theirs.History, Pace, context.Options);
-        bool haveMetAnybody = own.Info.Version.Lineage != 0 || theirs.Info.Version.Lineage != 0;
-        if (action != ExchangeAction.Average || !haveMetAnybody || context.Options.Bootstrap == BootstrapSource.None)
-            return action;
-
-        // If neither model is complete, each has something to add. Nobody is left to repeat the samples of the one
-        // that would be left out, so their mean is better.
-        bool isAnyComplete = own.Ledger.IsFull || theirs.Ledger.IsFull;
-        bool isSparseWithCommonData = replica.History.IsSparse && own.Ledger.Plan.Terms.Data != DataKind.Own;
-        if (!isAnyComplete && !isSparseWithCommonData)
-            return ExchangeAction.Average;
-        if (comparison.WereParted(own.Ledger, theirs.Ledger, Pace))
-            return Reunion.Decide(own.Ledger, theirs.Ledger);
-        if (!replica.History.IsSparse)
-            return ExchangeAction.Average;
-
-        // With sparse gossip, a model can lack work even without an outage, because lost packets are not sent again.
-        if (IsOnlyComplete(theirs.Ledger, own.Ledger) || HasMissedMore(own.Ledger, theirs.Ledger))
-            return ExchangeAction.Adopt;
-        if (!sendsResidual && HasMissedMore(theirs.Ledger, own.Ledger))
-            return ExchangeAction.KeepOwn;
-        return ExchangeAction.Average;
-    }
-
-    /// <summary>A model that has abandoned its gaps counts as complete too, so the missing samples are compared as well.</summary>
-    private static bool IsOnlyComplete(Ledger model, Ledger other)
-    {
-        if (!model.IsFull || other.MissingSamples <= model.MissingSamples)
-            return false;
-        return other.Gaps.Length > other.Tolerance || other.MissingSamples > model.MissingSamples + other.Tolerance;
-    }
-
-    /// <summary>Returns true if lost packets have left a model far less complete than another; otherwise, false.</summary>
-    private bool HasMissedMore(Ledger model, Ledger other) =>
-        other.ContainedSteps > model.ContainedSteps + Slack && other.Progress > model.Progress;
 }

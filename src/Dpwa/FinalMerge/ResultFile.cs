@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Text;
 using Dpwa.Membership;
+using Dpwa.Reconciliation;
 using Dpwa.Storage;
 
 namespace Dpwa.FinalMerge;
@@ -68,17 +69,17 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
 
     private bool MayHoldBetterModel(string path, string written, FileStream? note, FinalId id)
     {
-        if (Read(note) is [var savedRun, var nonce, var progress, var workers])
+        if (Read(note) is [var savedRun, var nonce, var amount, var workers])
         {
+            // The note does not say whether its model is complete. With a plan, that has the greatest amount anyway.
+            var saved = new ModelProgress(id.IsComplete, amount, (int)workers);
+
+            // In a tie, the file stays, unless the program saves the same final model again.
             if (savedRun == run)
-            {
-                // In a tie, the file stays, unless the program saves the same final model again.
-                int comparison = (progress, workers).CompareTo((id.Progress, id.Workers));
-                return nonce == id.Nonce ? comparison > 0 : comparison >= 0;
-            }
+                return nonce == id.Nonce ? saved.IsAheadOf(id.Progress) : !id.Progress.IsAheadOf(saved);
 
             // A worker that continues a run alone may not know its ID, but can replace its unfinished model.
-            if (progress < 1 && progress <= id.Progress)
+            if (amount < 1 && saved.LeadOver(id.Progress) <= 0)
                 return false;
         }
 
@@ -180,6 +181,6 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     {
         _notes.Add(note.Name);
         note.SetLength(0);
-        note.Write(Encoding.ASCII.GetBytes(FormattableString.Invariant($"{run} {id.Nonce} {id.Progress} {id.Workers}")));
+        note.Write(Encoding.ASCII.GetBytes(FormattableString.Invariant($"{run} {id.Nonce} {id.Amount} {id.Workers}")));
     }
 }

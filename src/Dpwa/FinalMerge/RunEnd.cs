@@ -2,6 +2,7 @@ using Dpwa.Execution;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Progress;
+using Dpwa.Reconciliation;
 using Dpwa.Replication;
 using Dpwa.Training;
 
@@ -9,14 +10,14 @@ namespace Dpwa.FinalMerge;
 
 /// <summary>Takes a worker from its last step to a final model.</summary>
 /// <remarks>
-/// <see cref="RunAsync"/> runs in the background while the training thread waits. Whenever the record changes, it
+/// <see cref="RunAsync"/> runs in the background while the training thread waits. Whenever the membership table changes, it
 /// accepts the model that a peer has announced, or computes the mean if the <see cref="EndRules"/> make this worker
 /// the saver. After that, <see cref="Saving"/> takes over.
 /// <para>
-/// There are two views of the run's record. <see cref="Record"/> hides the final models and savers that this worker has
+/// There are two views of the run's membership table. <see cref="Record"/> hides the final models and savers that this worker has
 /// rejected, so the choice of a model or a saver uses it. <c>members.View</c> is unfiltered, and tells what the
 /// peers are doing. Each read of either may return a newer view, so decisions that must agree with each other share one
-/// local <c>record</c>.
+/// local <c>view</c>.
 /// </para>
 /// </remarks>
 internal sealed class RunEnd(
@@ -29,8 +30,8 @@ internal sealed class RunEnd(
     /// <summary>The limit of a wait for this worker's last packets, or its final model, to reach the peers.</summary>
     public static readonly TimeSpan TimeToSpread = TimeSpan.FromSeconds(1);
 
-    /// <summary>The share of the final model's progress below which a worker's own weights are not nearly equal to it.</summary>
-    private const double FarBehind = 0.75;
+    /// <summary>The share of the final model's progress that a worker's own weights may lack, and still be nearly equal to it.</summary>
+    private const double FarBehind = 0.25;
 
     private readonly SaverFilter _filter = new(context, members, history, own, download);
 
@@ -46,7 +47,7 @@ internal sealed class RunEnd(
     /// <summary>The outcome of one attempt to end the run.</summary>
     private enum Attempt
     {
-        /// <summary>Nothing can be done until the record changes.</summary>
+        /// <summary>Nothing can be done until the membership table changes.</summary>
         MustWait,
 
         /// <summary>This worker has accepted or made a final model.</summary>
@@ -71,7 +72,9 @@ internal sealed class RunEnd(
     /// <summary>The peers because of which this worker has given up; empty if it has not.</summary>
     public string[] CutOffFrom { get; private set; } = [];
 
-    /// <summary>The record without the final models that this worker rejects, and without the savers that have timed out.</summary>
+    /// <summary>
+    /// The membership table without the final models that this worker rejects, and without the savers that have timed out.
+    /// </summary>
     public MergeView Record => _filter.Apply(members.View, Result);
 
     /// <summary>Whether a peer has yet to get a result. This worker may have what it needs, or may be its only route.</summary>
@@ -93,9 +96,9 @@ internal sealed class RunEnd(
     public void ResumeUpdates() => method.ResumeUpdates();
 
     /// <summary>Moves this worker to its next stage, and returns that. A successor announces the model that it has accepted.</summary>
-    public RunStage Apply(EndEvent happened, MergeView? record = null)
+    public RunStage Apply(EndEvent happened, MergeView? view = null)
     {
-        RunStage next = EndRules.Next(record ?? Record, happened);
+        RunStage next = EndRules.Next(view ?? Record, happened);
         heartbeats.Publish(self => self with { Stage = next, Announced = next == RunStage.Saver ? Result : self.Announced });
         return next;
     }
@@ -148,15 +151,15 @@ internal sealed class RunEnd(
             // Read first, so that a change during the attempt ends the wait below.
             MembershipSnapshot seen = heartbeats.View;
             TrainerWait wait = BeginOrContinueWait();
-            MergeView record = Record;
-            wait.Observe(record);
+            MergeView view = Record;
+            wait.Observe(view);
             if (wait.IsStranded)
             {
-                CutOffFrom = [.. record.WithoutRoute.OrderBy(peer => peer.Rank).Select(peer => peer.Name)];
+                CutOffFrom = [.. view.WithoutRoute.OrderBy(peer => peer.Rank).Select(peer => peer.Name)];
                 return;
             }
 
-            if (watch.EndedBy is not null || wait.MayLeave(record))
+            if (watch.EndedBy is not null || wait.MayLeave(view))
                 return;
 
             Attempt attempt = await TryEndAsync(wait).ConfigureAwait(false);
@@ -190,17 +193,17 @@ internal sealed class RunEnd(
         }
 
         // During a failed download, another saver may have appeared. Its model is tried first, in the next attempt.
-        MergeView record = Record;
-        if (AnnouncementIn(record)?.Id != announcement?.Id)
+        MergeView view = Record;
+        if (AnnouncementIn(view)?.Id != announcement?.Id)
             return Attempt.MustWait;
-        if (record.Saved is not null)
+        if (view.Saved is not null)
             return Attempt.SavedElsewhere;
 
-        wait.Announce(record);
+        wait.Announce(view);
         bool skipsStragglers = HasResidual && !Request.IsNonIid && Ledger.IsFull;
-        if (!wait.IsOver(record, skipsStragglers))
+        if (!wait.IsOver(view, skipsStragglers))
             return Attempt.MustWait;
-        RunStage stage = Apply(EndEvent.MergeIsDue, record);
+        RunStage stage = Apply(EndEvent.MergeIsDue, view);
         if (stage != RunStage.Saver)
             return Attempt.MustWait;
 
@@ -212,8 +215,8 @@ internal sealed class RunEnd(
     private bool ConfirmRole() => Apply(EndEvent.MeanIsReady) == RunStage.Saver;
 
     /// <summary>Returns a peer that has announced a final model, preferably the present saver.</summary>
-    private static WorkerEntry? AnnouncementIn(MergeView record) =>
-        record.Awaited.OrderBy(peer => peer.Stage).Concat(record.Gone).FirstOrDefault(peer => peer.Announced is not null);
+    private static WorkerEntry? AnnouncementIn(MergeView view) =>
+        view.Awaited.OrderBy(peer => peer.Stage).Concat(view.Gone).FirstOrDefault(peer => peer.Announced is not null);
 
     /// <summary>Makes a peer's model the <see cref="Result"/>. Returns false if its weights are needed, but lost or an outlier.</summary>
     private async Task<bool> TryAcceptAsync(WorkerEntry announcement)
@@ -250,7 +253,7 @@ internal sealed class RunEnd(
         // A model that has reached the end of the plan is behind only by the packets that its slow link has missed.
         // It is kept, because the saver would have to stay for a download over that same link.
         Ledger ledger = Ledger;
-        return !ledger.IsAllRead && ledger.Progress < FarBehind * final.Id.Progress;
+        return !ledger.IsAllRead && final.Id.Progress.LeadOver(ModelProgress.AsFinal(ledger)) > FarBehind * final.Id.Amount;
     }
 
     /// <summary>After a failed download, returns true if this worker must leave, or the saver can still save its model.</summary>
@@ -263,7 +266,7 @@ internal sealed class RunEnd(
     private async Task MergeAsync(uint? nonce, Func<bool> mayWrite)
     {
         await FreezeAsync().ConfigureAwait(false);
-        bool hasFinalFromRelay = history.Final?.Id.Progress >= Ledger.Progress;
+        bool hasFinalFromRelay = history.Final is { } kept && !ModelProgress.AsFinal(Ledger).IsAheadOf(kept.Id.Progress);
         FinalModel? final = hasFinalFromRelay ? history.Final : await AverageAsync(nonce, mayWrite).ConfigureAwait(false);
         if (final is null)
             return;
@@ -279,7 +282,7 @@ internal sealed class RunEnd(
         if (verdicts is null)
             return null;
 
-        // In the record, a nonce of 0 means that no model is accepted, so a new one is made odd.
+        // In the membership table, a nonce of 0 means that no model is accepted, so a new one is made odd.
         nonce ??= context.Nonce((ulong)history.Step) | 1;
         int workers = verdicts.Values.Count(verdict => verdict == Contribution.Merged);
         var id = new FinalId(nonce.Value, Ledger.Progress, workers, Ledger.IsFull);

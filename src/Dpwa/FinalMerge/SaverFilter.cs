@@ -6,10 +6,10 @@ using Dpwa.Replication;
 
 namespace Dpwa.FinalMerge;
 
-/// <summary>Removes the savers from the record that this worker must not rely on.</summary>
+/// <summary>Removes the savers from the membership table that this worker must not rely on.</summary>
 /// <remarks>
 /// A group of workers that was disconnected may announce a final model with less progress than this worker's model.
-/// A saver may also announce an outlier, or never finish its save. The <see cref="EndRules"/> get a record without
+/// A saver may also announce an outlier, or never finish its save. The <see cref="EndRules"/> get a membership table without
 /// such peers, and so elect another saver.
 /// </remarks>
 internal sealed class SaverFilter(
@@ -23,14 +23,14 @@ internal sealed class SaverFilter(
     /// <summary>Ignores a peer from now on, because this worker has waited too long for its save.</summary>
     public void GiveUpOn(WorkerEntry saver) => _timedOut = [.. _timedOut, saver.Id];
 
-    /// <summary>Returns the record without the rejected savers and their saves.</summary>
-    /// <param name="record">The whole record.</param>
+    /// <summary>Returns the membership table without the rejected savers and their saves.</summary>
+    /// <param name="view">The whole membership table.</param>
     /// <param name="accepted">The final model that this worker has accepted or made, or null.</param>
-    public MergeView Apply(MergeView record, FinalModel? accepted) => record with
+    public MergeView Apply(MergeView view, FinalModel? accepted) => view with
     {
-        Awaited = Array.FindAll(record.Awaited, peer => Keeps(peer, accepted)),
-        Gone = Array.FindAll(record.Gone, peer => Keeps(peer, accepted)),
-        Saved = record.Saved is { } saved && IsAcceptable(saved.Model, accepted) ? saved : null,
+        Awaited = Array.FindAll(view.Awaited, peer => Keeps(peer, accepted)),
+        Gone = Array.FindAll(view.Gone, peer => Keeps(peer, accepted)),
+        Saved = view.Saved is { } saved && IsAcceptable(saved.Model, accepted) ? saved : null,
     };
 
     private bool Keeps(WorkerEntry peer, FinalModel? accepted)
@@ -45,7 +45,7 @@ internal sealed class SaverFilter(
         if (id == download.Rejected)
             return false;
         if (accepted is not null)
-            return id.Nonce == accepted.Id.Nonce || !accepted.Id.IsBetterThan(id);
+            return id.Nonce == accepted.Id.Nonce || !accepted.Id.Progress.IsAheadOf(id.Progress);
         if (id.IsComplete)
             return true;
 
@@ -56,7 +56,7 @@ internal sealed class SaverFilter(
         // Neither model is complete. If the saver has seen this worker's last model, it has taken that into account.
         if (own.WasJudged && !_isLate)
             return true;
-        return id.Progress >= ledger.Progress * (1 - AllowedLag() / Math.Max(1, ledger.ContainedSteps));
+        return !Reconciler.IsAheadOfFinal(ledger, id.Progress, AllowedLag());
     }
 
     /// <summary>Returns the number of steps by which a final model may be behind this worker's.</summary>
@@ -64,6 +64,6 @@ internal sealed class SaverFilter(
     {
         if (_isLate && members.View.Stop is null)
             return 0;
-        return Staleness.SlackOf(new(members.View.Awaited.Length + 1, default), context.Options);
+        return Reconciler.StalenessBound(new Situation(context.Options, history.Method, members.View.Awaited.Length + 1));
     }
 }

@@ -14,7 +14,7 @@ namespace Dpwa.FinalMerge;
 /// may do some saves on one worker only. In a program that believes that it runs alone, the others <see cref="StandBy"/> instead.
 /// </remarks>
 /// <param name="context">This worker.</param>
-/// <param name="heartbeats">The record.</param>
+/// <param name="heartbeats">The membership table.</param>
 /// <param name="end">The end of the run, which has a result.</param>
 /// <param name="file">Chooses the path.</param>
 /// <param name="block">Blocks the caller until a condition holds. Returns false if it does not within a limit.</param>
@@ -43,7 +43,7 @@ internal sealed class Saving(
     /// <summary>The saves that this worker has confirmed itself.</summary>
     private volatile SavedResult? _own;
 
-    /// <summary>The last record of this run, once the worker has shut down or has begun the next.</summary>
+    /// <summary>The last membership table of this run, once the worker has shut down or has begun the next.</summary>
     private volatile MergeView? _last;
 
     /// <summary>Occurs when a save is known to be done.</summary>
@@ -188,11 +188,11 @@ internal sealed class Saving(
 
     private bool IsNeededByStandby()
     {
-        MergeView record = Record;
-        WorkerEntry[] standbys = Array.FindAll(record.Awaited, peer => peer.Stage == RunStage.Standby);
-        if (standbys.Any(peer => peer.KnownSaves < record.Saved?.Saves.Length))
+        MergeView view = Record;
+        WorkerEntry[] standbys = Array.FindAll(view.Awaited, peer => peer.Stage == RunStage.Standby);
+        if (standbys.Any(peer => peer.KnownSaves < view.Saved?.Saves.Length))
             return true;
-        return standbys.Any(peer => !peer.HoldsModel) && record.Self.HoldsModel && GoesOn;
+        return standbys.Any(peer => !peer.HoldsModel) && view.Self.HoldsModel && GoesOn;
     }
 
     private void Publish(string path, uint save)
@@ -211,18 +211,18 @@ internal sealed class Saving(
     {
         while (!Saves && !IsOver)
         {
-            // A saver that shuts down sends its confirmation and its departure in one message. The record is read
+            // A saver that shuts down sends its confirmation and its departure in one message. The membership table is read
             // before the condition, so that this worker cannot see only the departure, and save again.
-            MergeView record = Record;
+            MergeView view = Record;
             if (isDone())
             {
                 Confirmed?.Invoke();
                 return true;
             }
 
-            WorkerEntry saver = EndRules.SaverIn(record);
+            WorkerEntry saver = EndRules.SaverIn(view);
             StartTimeoutOf(saver);
-            RunStage stage = end.Apply(EndEvent.SaveIsDue, record);
+            RunStage stage = end.Apply(EndEvent.SaveIsDue, view);
             if (stage == RunStage.Saver)
             {
                 context.Log.Visible.StepsInAsSaver();

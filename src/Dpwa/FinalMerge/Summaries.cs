@@ -7,19 +7,19 @@ namespace Dpwa.FinalMerge;
 /// <remarks>
 /// Only the saver knows whose models went into the mean. <see cref="Describe"/> turns that into a
 /// <see cref="FinalModel"/>, with a verdict and an estimate of the missing steps for each worker, and the saver
-/// announces it in its heartbeats. <see cref="Of"/> combines the announcement with a worker's own record and ledger. It
+/// announces it in its heartbeats. <see cref="Of"/> combines the announcement with a worker's own membership table and ledger. It
 /// also works without one, for a worker that has left early.
 /// </remarks>
 internal static class Summaries
 {
     /// <summary>Returns the description of a mean, given its ledger and the verdicts on the workers that were asked.</summary>
     public static FinalModel Describe(
-        FinalId id, MembershipSnapshot record, Ledger ledger, Dictionary<ulong, Contribution> verdicts, IPeerUpdates method)
+        FinalId id, MembershipSnapshot members, Ledger ledger, Dictionary<ulong, Contribution> verdicts, IPeerUpdates method)
     {
         var shares = verdicts.ToDictionary(one => one.Key, one => new FinalShare(one.Value));
-        bool hasRanks = record.All.Any(entry => entry.IsHeardOf && entry.Rank > 0) || ledger.Steps[0] > 0;
-        bool isAlone = record.All.Count() == 1;
-        foreach (WorkerEntry entry in record.All)
+        bool hasRanks = members.All.Any(entry => entry.IsHeardOf && entry.Rank > 0) || ledger.Steps[0] > 0;
+        bool isAlone = members.All.Count() == 1;
+        foreach (WorkerEntry entry in members.All)
         {
             Contribution verdict = VerdictOn(entry);
             int counter = Ledger.CounterOf(hasRanks ? entry.Rank : null, entry.Id);
@@ -37,8 +37,7 @@ internal static class Summaries
             shares[entry.Id] = new FinalShare(verdict, Math.Clamp(missing, 0, steps));
         }
 
-        long missingSteps = shares.Values.Sum(share => share.MissingSteps);
-        return new FinalModel(id, SamplesIn(record, ledger), shares) { MissingShare = MissingShare(record, ledger, missingSteps) };
+        return new FinalModel(id, SamplesIn(members, ledger), shares) { MissingShare = MissingShare(members, ledger, shares) };
 
         Contribution VerdictOn(WorkerEntry entry)
         {
@@ -52,30 +51,30 @@ internal static class Summaries
     }
 
     /// <summary>Returns the summary of a run.</summary>
-    /// <param name="record">The record at the end.</param>
+    /// <param name="members">The membership table at the end.</param>
     /// <param name="names">The workers whose addresses are known.</param>
     /// <param name="ledger">The ledger of this worker's model.</param>
     /// <param name="final">The final model; null if this worker has ended without one.</param>
     /// <param name="endedBy">The saver, if the run has ended without this worker.</param>
     /// <param name="duration">The age of the run.</param>
     public static RunSummary Of(
-        MembershipSnapshot record, IEnumerable<string> names, Ledger ledger, FinalModel? final, string? endedBy, TimeSpan duration)
+        MembershipSnapshot members, IEnumerable<string> names, Ledger ledger, FinalModel? final, string? endedBy, TimeSpan duration)
     {
-        (long planned, long read) = final?.Samples ?? SamplesIn(record, ledger);
+        (long planned, long read) = final?.Samples ?? SamplesIn(members, ledger);
         WorkerShare[] workers =
         [
-            .. record.All.UnionBy(names.Select(name => new WorkerEntry(name, int.MaxValue)), entry => entry.Id)
+            .. members.All.UnionBy(names.Select(name => new WorkerEntry(name, int.MaxValue)), entry => entry.Id)
                 .OrderBy(entry => entry.Rank)
                 .ThenBy(entry => entry.Name, StringComparer.Ordinal)
                 .Select(entry => RowOf(entry, ShareOf(entry, final), duration)),
         ];
-        RunOutcome outcome = OutcomeOf(record, ledger, final, endedBy);
+        RunOutcome outcome = OutcomeOf(members, ledger, final, endedBy);
         return new RunSummary
         {
             Outcome = outcome,
-            IsSuspended = outcome == RunOutcome.Stopped && record.Stop!.Suspends,
-            StoppedBy = record.Stop?.Worker,
-            StopReason = record.Stop?.Reason,
+            IsSuspended = outcome == RunOutcome.Stopped && members.Stop!.Suspends,
+            StoppedBy = members.Stop?.Worker,
+            StopReason = members.Stop?.Reason,
             PlannedSamples = planned,
             SamplesRead = read,
             MissingShare = final?.MissingShare ?? 0,
@@ -83,18 +82,18 @@ internal static class Summaries
             Workers = workers,
             Duration = duration,
             SavedBy = endedBy,
-            HasLostFinalModel = record.All.Any(peer => peer.Announced is { Id.IsComplete: true }),
+            HasLostFinalModel = members.All.Any(peer => peer.Announced is { Id.IsComplete: true }),
             HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.IsMissing),
         };
     }
 
-    private static RunOutcome OutcomeOf(MembershipSnapshot record, Ledger ledger, FinalModel? final, string? endedBy)
+    private static RunOutcome OutcomeOf(MembershipSnapshot members, Ledger ledger, FinalModel? final, string? endedBy)
     {
         if (final is null)
             return endedBy is null ? RunOutcome.Left : RunOutcome.AlreadyEnded;
         if (final.Id.IsComplete)
             return RunOutcome.Completed;
-        if (record.Stop is not null)
+        if (members.Stop is not null)
             return RunOutcome.Stopped;
         return ledger.Plan.Exists ? RunOutcome.Incomplete : RunOutcome.Finished;
     }
@@ -137,24 +136,30 @@ internal static class Summaries
     }
 
     /// <summary>Estimates the <see cref="RunSummary.MissingShare"/>, from the lost updates and the lost samples.</summary>
-    private static double MissingShare(MembershipSnapshot record, Ledger ledger, long missingSteps)
+    private static double MissingShare(MembershipSnapshot members, Ledger ledger, Dictionary<ulong, FinalShare> shares)
     {
-        long allSteps = ledger.KnownSteps;
         if (!ledger.Plan.Exists)
-            allSteps = Math.Max(allSteps, record.All.Sum(entry => entry.Steps));
-        long missingSamples = Math.Max(0, ledger.MissingSamples - UnreadGaps(ledger).Length);
+        {
+            long allSteps = Math.Max(ledger.KnownSteps, members.All.Sum(entry => entry.Steps));
+            return Math.Min(1, (double)shares.Values.Sum(share => share.MissingSteps) / Math.Max(1, allSteps));
+        }
 
-        double shareOfSteps = (double)missingSteps / Math.Max(1, allSteps);
+        // The workers' batch sizes may differ, so their steps are counted in samples.
+        double samplesOfSteps = members.All.Sum(entry => shares[entry.Id].MissingSteps * BatchOf(entry));
+        long missingSamples = Math.Max(0, ledger.MissingSamples - UnreadGaps(ledger).Length);
+        double shareOfSteps = samplesOfSteps / Math.Max(1, SamplesIn(members, ledger).Read);
         double shareOfSamples = (double)missingSamples / Math.Max(1, ledger.SamplesRead);
         return Math.Min(1, shareOfSteps + shareOfSamples);
+
+        double BatchOf(WorkerEntry entry) => entry.Samples > 0 && entry.Steps > 0 ? (double)entry.Samples / entry.Steps : ledger.Plan.Batch;
     }
 
     /// <summary>The gaps of an incomplete model are read again when the run is resumed.</summary>
     private static RangeSet UnreadGaps(Ledger ledger) => ledger.IsFull ? new RangeSet() : ledger.Gaps;
 
-    private static (long Planned, long Read) SamplesIn(MembershipSnapshot record, Ledger ledger)
+    private static (long Planned, long Read) SamplesIn(MembershipSnapshot members, Ledger ledger)
     {
-        (long planned, long read) = ledger.Plan.Terms.Data == DataKind.Own ? OwnSamples(record, ledger) : CommonSamples(ledger);
+        (long planned, long read) = ledger.Plan.Terms.Data == DataKind.Own ? OwnSamples(members, ledger) : CommonSamples(ledger);
         return (planned, Math.Max(0, read - ledger.Tally.Skipped));
     }
 
@@ -168,9 +173,9 @@ internal static class Summaries
     /// <summary>
     /// Counts samples for per-worker data sets. If a rank never reported its size, the mean size of the others is used.
     /// </summary>
-    private static (long Planned, long Read) OwnSamples(MembershipSnapshot record, Ledger ledger)
+    private static (long Planned, long Read) OwnSamples(MembershipSnapshot members, Ledger ledger)
     {
-        WorkerEntry[] known = [.. record.All.Where(entry => entry.OwnSamples > 0)];
+        WorkerEntry[] known = [.. members.All.Where(entry => entry.OwnSamples > 0)];
         long meanSize = known.Sum(entry => entry.OwnSamples) / Math.Max(1, known.Length);
         long planned = 0;
         long read = 0;

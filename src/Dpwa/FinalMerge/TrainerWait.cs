@@ -35,11 +35,11 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
 
     private bool IsLong => Elapsed > FailureDetector.Dead * heartbeats.Interval;
 
-    /// <summary>Updates <see cref="IsStranded"/>. Call it with each new record.</summary>
-    public void Observe(MergeView record)
+    /// <summary>Updates <see cref="IsStranded"/>. Call it with each new membership table.</summary>
+    public void Observe(MergeView view)
     {
-        bool awaitsOthers = TrainersIn(record).Length > 0 || record.AnyIs(RunStage.Saver);
-        bool isCutOff = record.WithoutRoute.Length > 0 && !record.Members.AnyIs(MemberStatus.Suspect);
+        bool awaitsOthers = TrainersIn(view).Length > 0 || view.AnyIs(RunStage.Saver);
+        bool isCutOff = view.WithoutRoute.Length > 0 && !view.Members.AnyIs(MemberStatus.Suspect);
         if (isCutOff && !awaitsOthers)
             _strandedAt ??= Elapsed;
         else
@@ -47,37 +47,37 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     }
 
     /// <summary>Tells the peers if the wait has expired, which ends theirs too. Tells the user if it takes long.</summary>
-    public void Announce(MergeView record)
+    public void Announce(MergeView view)
     {
-        if (HasExpired && MayEndRunFor(TrainersIn(record)))
+        if (HasExpired && MayEndRunFor(TrainersIn(view)))
             heartbeats.Publish(self => self with { HasStoppedWaiting = true });
         if (IsLong)
-            Report(record);
+            Report(view);
     }
 
     /// <summary>Returns true if no trainer is worth waiting for. The shortest wait of any worker applies to all.</summary>
-    /// <param name="record">The record.</param>
+    /// <param name="view">The membership table.</param>
     /// <param name="skipsStragglers">true if the last step of a straggler would add nothing.</param>
-    public bool IsOver(MergeView record, bool skipsStragglers)
+    public bool IsOver(MergeView view, bool skipsStragglers)
     {
-        WorkerEntry[] trainers = TrainersIn(record);
+        WorkerEntry[] trainers = TrainersIn(view);
         if (trainers.Length == 0)
             return true;
         if (!skipsStragglers || Elapsed < context.Options.Timeout + StragglerSteps * request.Step)
             return false;
-        return trainers.All(peer => CanSkip(peer, record.Self));
+        return trainers.All(peer => CanSkip(peer, view.Self));
     }
 
     /// <summary>Returns true if a preempted worker may leave the run to its peers; otherwise, false.</summary>
-    public bool MayLeave(MergeView record)
+    public bool MayLeave(MergeView view)
     {
         if (!request.IsLeaving)
             return false;
 
         // A peer that has never joined looks cut off until the relay has answered, so it counts only after a while.
-        if (record.WithoutRoute.Any(peer => peer.HasJoined || IsLong))
+        if (view.WithoutRoute.Any(peer => peer.HasJoined || IsLong))
             return true;
-        return HasExpired && TrainersIn(record).Any(TrainsOn);
+        return HasExpired && TrainersIn(view).Any(TrainsOn);
     }
 
     /// <summary>A preempted worker must not end the run for peers that really train, only for those that never came.</summary>
@@ -108,21 +108,21 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     }
 
     /// <summary>Returns the peers that still train; none once any worker has stopped waiting for them.</summary>
-    private static WorkerEntry[] TrainersIn(MergeView record)
+    private static WorkerEntry[] TrainersIn(MergeView view)
     {
-        if (record.Awaited.Append(record.Self).Any(worker => worker is { HasStoppedWaiting: true, Accepted: 0 }))
+        if (view.Awaited.Append(view.Self).Any(worker => worker is { HasStoppedWaiting: true, Accepted: 0 }))
             return [];
-        return Array.FindAll(record.Awaited, peer => peer.Stage == RunStage.Training);
+        return Array.FindAll(view.Awaited, peer => peer.Stage == RunStage.Training);
     }
 
-    private void Report(MergeView record)
+    private void Report(MergeView view)
     {
         WorkerLog log = context.Log.Visible;
-        WorkerEntry[] unheard = [.. record.Members.Gone.Where(peer => peer.Status == MemberStatus.Suspect).Union(record.WithoutRoute)];
+        WorkerEntry[] unheard = [.. view.Members.Gone.Where(peer => peer.Status == MemberStatus.Suspect).Union(view.WithoutRoute)];
         foreach (WorkerEntry peer in unheard)
             log.Once("silent", peer.Name)?.WaitsForSilent(peer.Name, "final merge", context.Options.OutageTimeout.TotalSeconds);
         string howLong = request.Wait is { } limit ? $"for up to {limit.TotalSeconds:0} s" : "until it has finished";
-        foreach (WorkerEntry peer in TrainersIn(record).Except(unheard))
+        foreach (WorkerEntry peer in TrainersIn(view).Except(unheard))
             log.Once($"trains {_began}", peer.Name)?.MergeWaits(peer.Name, howLong);
     }
 }

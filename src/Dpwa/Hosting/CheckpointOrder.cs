@@ -1,4 +1,5 @@
 using Dpwa.Checkpoints;
+using Dpwa.Reconciliation;
 
 namespace Dpwa.Hosting;
 
@@ -31,7 +32,7 @@ internal sealed class CheckpointOrder(Worker worker)
             using var file = new CheckpointFile(path, verifiesData: false);
             if (file.Texts.GetValueOrDefault(Key)?.Split(' ') is not [var run, var steps] || run != Run)
                 return false;
-            return long.TryParse(steps, out long work) && work > ContainedSteps;
+            return long.TryParse(steps, out long saved) && ModelProgress.OfSteps(saved).IsAheadOf(ModelProgress.OfSteps(ContainedSteps));
         }
         catch (DpwaCheckpointException)
         {

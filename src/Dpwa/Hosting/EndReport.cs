@@ -23,17 +23,17 @@ internal sealed class EndReport(
     public bool HasStaleAverages => end.Own.Residual is not null && loop.Progress.HasPaused;
 
     /// <summary>Returns the summary.</summary>
-    /// <param name="record">The record, with the workers' counts.</param>
+    /// <param name="members">The membership table, with the workers' counts.</param>
     /// <param name="endedBy">The saver, if the run has ended without this worker.</param>
-    public RunSummary Summarize(MembershipSnapshot record, string? endedBy)
+    public RunSummary Summarize(MembershipSnapshot members, string? endedBy)
     {
         FinalTotals totals = end.Result?.Totals
             ?? new FinalTotals(heartbeats.History.Age, TimeSpan.Zero, loop.Progress.RecentLoss ?? double.NaN);
         Ledger ledger = history.LiveLedger(new());
-        RunSummary summary = Summaries.Of(record, context.Peers.Names, ledger, end.Result, endedBy, totals.Duration) with
+        RunSummary summary = Summaries.Of(members, context.Peers.Names, ledger, end.Result, endedBy, totals.Duration) with
         {
-            HasMixedData = data.HaveDiffered(record),
-            WhyCoverageIsUnknown = data.WhyCoverageIsUnknown(record, ledger.Plan.Terms.Data),
+            HasMixedData = data.HaveDiffered(members),
+            WhyCoverageIsUnknown = data.WhyCoverageIsUnknown(members, ledger.Plan.Terms.Data),
             MergeTime = totals.MergeTime,
             Loss = double.IsFinite(totals.Loss) ? totals.Loss : null,
             Unit = loop.Plan.Unit,
@@ -46,7 +46,7 @@ internal sealed class EndReport(
         return summary with
         {
             LearningRateFactor = loop.Scaling.FinalFactor,
-            Recipe = loop.Text.DescribeRecipe([.. record.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
+            Recipe = loop.Text.DescribeRecipe([.. members.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
         };
     }
 

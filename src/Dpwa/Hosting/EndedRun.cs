@@ -1,10 +1,8 @@
-using Dpwa.Checkpoints;
 using Dpwa.Execution;
 using Dpwa.FinalMerge;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
-using Dpwa.Replication;
 using Dpwa.Training;
 
 namespace Dpwa.Hosting;
@@ -78,16 +76,18 @@ internal sealed class EndedRun
 
     private bool HasLingeredLong => _context.Now > _endedAt + _context.Options.Timeout;
 
-    /// <summary>The workers that have not accepted this worker's final model. A large cluster's record omits those that have.</summary>
+    /// <summary>
+    /// The workers that have not accepted this worker's final model. A large cluster's membership table omits those that have.
+    /// </summary>
     private IEnumerable<string> Away =>
         _heartbeats.View.All.Where(entry => entry.Accepted != End.Result!.Id.Nonce).Select(entry => entry.Name);
 
     /// <summary>Updates the summary in the <see cref="Result"/>, and offers the final model to the relay.</summary>
     public void Summarize(string? endedBy)
     {
-        MembershipSnapshot record = _heartbeats.ViewWithCounts();
-        Result.HasFinalModel = record.Self.HoldsModel;
-        Result.Summary = _report.Summarize(record, endedBy);
+        MembershipSnapshot members = _heartbeats.ViewWithCounts();
+        Result.HasFinalModel = members.Self.HoldsModel;
+        Result.Summary = _report.Summarize(members, endedBy);
         Offer.Set(End.Result, Result.Summary.IsFinal);
     }
 
@@ -245,7 +245,7 @@ internal sealed class EndedRun
 
     private bool Block(Func<bool> holds, TimeSpan limit) => WatchAsync(_waiter.Block, holds, limit).AsTask().Result;
 
-    /// <summary>Waits for a condition that depends on the record.</summary>
+    /// <summary>Waits for a condition that depends on the membership table.</summary>
     private async ValueTask<bool> WatchAsync(WaitUntil wait, Func<bool> holds, TimeSpan limit)
     {
         _heartbeats.Changed += _waiter.Changed;

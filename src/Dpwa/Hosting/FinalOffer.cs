@@ -5,8 +5,6 @@ using Dpwa.Monitoring;
 using Dpwa.Relays;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
-using Dpwa.Transport;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Hosting;
 

@@ -1,10 +1,6 @@
 using Dpwa.Execution;
-using Dpwa.FinalMerge;
 using Dpwa.Join;
 using Dpwa.Methods;
-using Dpwa.Monitoring;
-using Dpwa.Progress;
-using Dpwa.StateTransfer;
 using Dpwa.Training;
 
 namespace Dpwa.Hosting;
@@ -13,7 +9,8 @@ namespace Dpwa.Hosting;
 /// <remarks>Both run in the background. A call returns null when its <c>limit</c> expires, and the next call continues the wait.</remarks>
 internal sealed class JoinCoordinator(
     WorkerContext context, RunSessions sessions, TrainerTasks tasks, TrainingStart start, MethodSelection methods, LiveModel live,
-    RejectionWatch rejections, RunEntry entry, PeerProbe probe, Func<MethodJoin?, string?, LateJoin> createJoin)
+    RejectionWatch rejections, RunEntry entry, RunAdmission admission, PeerProbe probe,
+    Func<MethodJoin?, string?, LateJoin> createJoin)
 {
     /// <summary>The probe of <see cref="FindRunAsync"/>. It is no state of the worker, because it changes nothing.</summary>
     private Task<ProbeResult>? _search;
@@ -26,9 +23,8 @@ internal sealed class JoinCoordinator(
             return null;
 
         _search = null;
-        if ((await search.ConfigureAwait(false)).Found is not { } found)
-            return false;
-        return !entry.Experiment.ConflictsWithLivePeer(found) && entry.Experiment.RefusalBy(found) is null;
+        ProbeResult result = await search.ConfigureAwait(false);
+        return result.Found is { } found && admission.Check(found) is Compatibility.Fits;
     }
 
     /// <summary>Copies the model of a peer that is already training; see <see cref="LateJoin.RunAsync"/>.</summary>

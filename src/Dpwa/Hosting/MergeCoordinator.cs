@@ -1,6 +1,5 @@
 using Dpwa.Execution;
 using Dpwa.FinalMerge;
-using Dpwa.Membership;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Policies;

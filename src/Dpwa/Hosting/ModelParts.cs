@@ -1,6 +1,4 @@
-using Dpwa.FinalMerge;
 using Dpwa.Methods;
-using Dpwa.Training;
 
 namespace Dpwa.Hosting;
 

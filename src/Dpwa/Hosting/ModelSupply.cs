@@ -2,8 +2,6 @@ using Dpwa.Execution;
 using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Methods;
-using Dpwa.Monitoring;
-using Dpwa.Relays;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
 using Dpwa.Transport;

@@ -1,5 +1,4 @@
 using Dpwa.Execution;
-using Dpwa.FinalMerge;
 using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Methods;
@@ -31,6 +30,9 @@ internal sealed class StepCoordinator(
 
     public required RescueCheckpoint Rescue { get; init; }
 
+    /// <summary>null if the worker has no token, and so no relay.</summary>
+    public required RelayCatchUp? RelayCatchUp { get; init; }
+
     /// <summary>Whether this worker logs the plan at its first step.</summary>
     public required bool LogsPlan { get; init; }
 
@@ -56,6 +58,7 @@ internal sealed class StepCoordinator(
         HasTrained = true;
         server.Pinned.ReleaseExpired(heartbeats);
         methods.Method.BeginStep(loss);
+        RelayCatchUp?.Check(methods.Method);
         if (loop.StepBeganAt is null)
             BeginTraining();
     }

@@ -3,9 +3,7 @@ using Dpwa.FinalMerge;
 using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Methods;
-using Dpwa.Monitoring;
-using Dpwa.Progress;
-using Dpwa.Tensors;
+using Dpwa.Relays;
 
 namespace Dpwa.Hosting;
 
@@ -15,6 +13,8 @@ internal sealed class TrainerWiring(WorkerParts worker)
     private readonly ModelParts _model = worker.Model!;
     private readonly MethodParts _parts = worker.Model!.Parts;
 
+    private RunAdmission Admission => field ??= new(_parts.Context, _parts.Heartbeats, _parts.History, _parts.Entry);
+
     public StepCoordinator CreateSteps()
     {
         WorkerContext context = _parts.Context;
@@ -22,7 +22,8 @@ internal sealed class TrainerWiring(WorkerParts worker)
         MethodSelection methods = _model.Methods;
         var start = new TrainingStart(sessions, _parts.Replica, _parts.Live, _parts.Hashes, worker.Entry.Experiment, worker.Start);
         var join = new JoinCoordinator(
-            context, sessions, worker.Tasks, start, methods, _parts.Live, worker.Rejections, worker.Entry, CreateProbe(), CreateJoin);
+            context, sessions, worker.Tasks, start, methods, _parts.Live, worker.Rejections, worker.Entry, Admission, CreateProbe(),
+            CreateJoin);
         var merge = new MergeCoordinator(
             context, sessions, worker.Tasks, start, methods, _parts.Replica, _parts.Live, _parts.Policies, _parts.Results, worker.Loop,
             CreateMerging, CreateEndedRun);
@@ -32,6 +33,7 @@ internal sealed class TrainerWiring(WorkerParts worker)
             Join = join,
             Merge = merge,
             Rescue = CreateRescue(),
+            RelayCatchUp = worker.Relays is { } relays ? CreateCatchUp(relays) : null,
 
             // Workers often share a terminal, but only dpwa run shows their equal lines once.
             LogsPlan = worker.Start.Launcher is not null || worker.Start.Shard.Rank == 0,
@@ -40,14 +42,23 @@ internal sealed class TrainerWiring(WorkerParts worker)
 
     private PeerProbe CreateProbe() => new(_parts.Context, _parts.Transport, _parts.Heartbeats, worker.Addresses);
 
-    private LateJoin CreateJoin(MethodJoin? method, string? saver) => new(
-        _parts.Context, _parts.Transport, _parts.Heartbeats, _parts.History, _parts.Decisions, _parts.Entry,
-        method?.Copy ?? _parts.Transfer.CopyAsync)
+    private LateJoin CreateJoin(MethodJoin? method, string? saver)
     {
-        Saver = saver,
-        RelayHasModel = worker.RelayHasModel,
-        CatchesUpWith = method?.CatchesUpWith ?? (static _ => false),
-    };
+        WorkerContext context = _parts.Context;
+        CopyModel copy = method?.Copy ?? _parts.Transfer.CopyAsync;
+        var copier = new JoinCopier(context, _parts.Transport, _parts.History, _parts.Decisions, _parts.Entry, Admission, copy);
+        return new LateJoin(
+            context, _parts.Transport, _parts.Heartbeats, _parts.Comparison, _parts.History, _parts.Entry, Admission, copier)
+        {
+            Saver = saver,
+            RelayHasModel = worker.RelayHasModel,
+            CatchesUpWith = method?.CatchesUpWith ?? (static _ => false),
+            PlannedSteps = worker.Loop.Plan.Request?.StepsOfAll(context.Peers.WorkerCount),
+        };
+    }
+
+    private RelayCatchUp CreateCatchUp(RendezvousSessions relays) =>
+        new(_parts.Context, _parts.Transport, _parts.Heartbeats, _parts.History, _parts.Comparison, _parts.Policies, Admission, relays);
 
     private WorkerState.Merging CreateMerging(EndRequest request)
     {

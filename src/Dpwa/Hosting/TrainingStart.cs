@@ -1,7 +1,5 @@
-using Dpwa.FinalMerge;
 using Dpwa.Join;
 using Dpwa.Methods;
-using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;

@@ -8,6 +8,7 @@ using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Progress;
+using Dpwa.Relays;
 using Dpwa.Replication;
 using Dpwa.Training;
 using Dpwa.Transport.Rpc;
@@ -41,6 +42,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     private readonly CallGuard _guard;
     private readonly WaitUntil _block;
     private bool _hasAskedForModel;
+    private bool _hasCheckedSuspension;
     private long? _waitingSince;
 
     /// <summary>Starts to listen for peers. The optional arguments replace the threads, runs and rank of this process.</summary>
@@ -194,9 +196,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (joined.Refusal is { } refusal)
             throw Refused(refusal);
         ThrowIfRejected();
-        if (!joined.HasModel && FindsRunSuspended())
-            ThrowUnlessResuming();
-        Parts.Relays?.ContinueRun();
+        ContinueSuspendedRun(joined);
         _hasAskedForModel = true;
         if (!joined.HasModel && !isOptional)
             Runtime.Log.NotBootstrapped(joined.Reason!);
@@ -222,6 +222,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (Enter(limit) is null)
             return null;
         ThrowIfRejected();
+        ContinueSuspendedRun(joined: default);
         Parts.Rejections.Enter();
         Parts.Watch.Begin();
         return Loop.Continues(Session.Watch);
@@ -242,6 +243,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         using CallGuard.Scope call = _guard.Enter();
         LeaveEndedRun();
         ThrowIfRejected();
+        ContinueSuspendedRun(joined: default);
         Parts.Rejections.Enter();
         _waitingSince = null;
         Reporter.Sent();
@@ -354,21 +356,34 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             Steps.Rescue.Restore();
     }
 
+    /// <summary>
+    /// Before the first step, throws if the run is suspended and this job may not continue it. Otherwise, the run goes on.
+    /// </summary>
+    private void ContinueSuspendedRun(in BootstrapResult joined)
+    {
+        if (_hasCheckedSuspension)
+            return;
+
+        bool hasModelOfPeer = joined.HasModel && joined.Peer != Relay.Name;
+        string otherwise = joined.HasModel ? "continue from the relay's model" : "train from the beginning";
+        if (!hasModelOfPeer && FindsRunSuspended() && Entry.Experiment.RefusalBySuspendedRun(origin: 0, otherwise) is { } refusal)
+            throw Refused(refusal);
+
+        _hasCheckedSuspension = true;
+        Parts.Relays?.ContinueRun();
+    }
+
     /// <summary>Returns true if this process belongs to a run that is suspended, and no peer continues it; otherwise, false.</summary>
     private bool FindsRunSuspended()
     {
         // Without a token, a program that the user starts again is a new run.
         if (!Parts.Start.IsReturning || Parts.Heartbeats.Id.Number > 1)
             return false;
-        if (Parts.Heartbeats.View.Live.Any(peer => peer.Heartbeat > 0 && peer.Steps > 0))
+        if (Parts.Heartbeats.View.Alive.Any(peer => peer.Steps > 0))
             return false;
-        return Parts.Watch.IsMarkedSuspended || Parts.Relays is { FoundRunSuspended: true };
-    }
 
-    private void ThrowUnlessResuming()
-    {
-        if (Entry.Experiment.RefusalBySuspendedRun(origin: 0, "train from the beginning") is { } refusal)
-            throw Refused(refusal);
+        // If a later training of the program is suspended, the job has not come to its checkpoint yet.
+        return Parts.Watch.IsMarkedSuspended || Parts.Relays is { FoundRunSuspended: true, Saved: not { Run: > 1 } };
     }
 
     private DiscoveryWatch WatchPeers(DiscoveryOptions discovery) => new(

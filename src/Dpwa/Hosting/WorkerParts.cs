@@ -26,7 +26,7 @@ internal sealed class WorkerParts
         Start = start;
         Waiter = waiter;
         bool hasRank = start.Shard.WorldSize > 1 || endpoint.IsAlone;
-        History = new(endpoint.Incarnation, Ledger.CounterOf(hasRank ? start.Shard.Rank : null, endpoint.Id));
+        History = new(Ledger.CounterOf(hasRank ? start.Shard.Rank : null, endpoint.Id));
         Heartbeats = new(
             endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host,
             isStarting: peer => start.Launcher?.HasMark(peer, WorkerMark.Preparing) is true);
@@ -108,7 +108,6 @@ internal sealed class WorkerParts
         var parts = new MethodParts(Endpoint, transport: Endpoint, Heartbeats, History, model, memory, Start.IsRejoining)
         {
             Entry = Entry,
-            PlannedSteps = () => Loop.Plan.Request?.StepsOfAll(Endpoint.Peers.WorkerCount),
             Beta1Phase = () => Loop.Scaling.Beta1Phase,
             ExchangeEnded = Waiter.Changed,
             CreateStreams = owner => new StreamMesh(Endpoint, owner),

@@ -28,7 +28,7 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
     public DataHashes Own { get; private set; }
 
     /// <summary>
-    /// The distinct <see cref="DataHashes.Content"/> of the run's workers so far. The record is not enough, because a replacement
+    /// The distinct <see cref="DataHashes.Content"/> of the run's workers so far. The membership table is not enough, because a replacement
     /// overwrites the entry of its predecessor.
     /// </summary>
     public StableHash[] Datasets => _datasets;
@@ -63,7 +63,7 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
     }
 
     /// <summary>Warns once of each kind of difference between this worker's hashes and those of the others.</summary>
-    public void Compare(MembershipSnapshot record)
+    public void Compare(MembershipSnapshot members)
     {
         // A worker that has come only to save the final model trains on nothing.
         if (history.Final is not null)
@@ -73,7 +73,7 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
         bool dividesStream = heartbeats.Header.Terms.Data == DataKind.Stream && Own.Content != default;
         bool choosesBatches = Own.Order == 0 && !dividesStream;
         WorkerLog log = context.Log.Visible;
-        foreach (WorkerEntry peer in record.Live.Concat(record.Gone))
+        foreach (WorkerEntry peer in members.Live.Concat(members.Gone))
         {
             Remember(peer.Data.Content);
             if (choosesBatches && Own.FirstBatches != 0 && Own.FirstBatches == peer.Data.FirstBatches)
@@ -90,28 +90,28 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
     }
 
     /// <summary>Returns true if any two workers of the run have had different samples, or different orders; otherwise, false.</summary>
-    public bool HaveDiffered(MembershipSnapshot record)
+    public bool HaveDiffered(MembershipSnapshot members)
     {
         if (_datasets.Any(one => ContradictsAny(one, _datasets)))
             return true;
-        return HashesOfTrainers(record).Select(one => one.Order).Where(order => order != 0).Distinct().Count() > 1;
+        return HashesOfTrainers(members).Select(one => one.Order).Where(order => order != 0).Distinct().Count() > 1;
     }
 
     /// <summary>Returns why the ledger does not tell which samples were read, as the end of a sentence; null if it does.</summary>
-    public string? WhyCoverageIsUnknown(MembershipSnapshot record, DataKind data)
+    public string? WhyCoverageIsUnknown(MembershipSnapshot members, DataKind data)
     {
         if (data == DataKind.Counted)
             return "the program chose its samples itself";
-        if (HaveDiffered(record))
+        if (HaveDiffered(members))
             return "the workers' data differ";
-        DataHashes[] all = HashesOfTrainers(record);
+        DataHashes[] all = HashesOfTrainers(members);
         if (data == DataKind.Stream && all.Any(one => one.Content.Parts == 0 || one.Content != all[0].Content))
             return "the stream is not the same each time it is read";
         return null;
     }
 
-    private static DataHashes[] HashesOfTrainers(MembershipSnapshot record) =>
-        [.. record.All.Where(worker => worker.HasJoined && worker.Steps > 0).Select(worker => worker.Data)];
+    private static DataHashes[] HashesOfTrainers(MembershipSnapshot members) =>
+        [.. members.All.Where(worker => worker.HasJoined && worker.Steps > 0).Select(worker => worker.Data)];
 
     /// <summary>Returns true if a hash contradicts any of the others. It avoids LINQ, which would allocate during training.</summary>
     private static bool ContradictsAny(StableHash dataset, StableHash[] others)

@@ -81,6 +81,13 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     /// <summary>Lets the peers compare their experiments with this one. Call it before this worker exchanges weights.</summary>
     public void Declare() => heartbeats.Experiments.Own ??= ExperimentForPeers();
 
+    /// <summary>Returns true if the experiment of a manifest is incompatible with this worker's; otherwise, false.</summary>
+    public bool ConflictsWith(Manifest run)
+    {
+        ExperimentDifferences differences = DifferencesFrom(run.Run.Fingerprints);
+        return context.Options.Policies.ExperimentCheck && differences.AreIncompatible(context.Options.HasToken, heartbeats.Id.Number);
+    }
+
     /// <summary>Returns true if a manifest comes from a live worker whose experiment is incompatible; otherwise, false.</summary>
     public bool ConflictsWithLivePeer(Manifest run) => !run.IsOrphaned && ConflictsWith(run);
 
@@ -156,12 +163,6 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     }
 
     private ExperimentDifferences DifferencesFrom(Fingerprint[] run) => new(_ownFingerprints, run);
-
-    private bool ConflictsWith(Manifest run)
-    {
-        ExperimentDifferences differences = DifferencesFrom(run.Run.Fingerprints);
-        return context.Options.Policies.ExperimentCheck && differences.AreIncompatible(context.Options.HasToken, heartbeats.Id.Number);
-    }
 
     private Experiment ExperimentForPeers()
     {

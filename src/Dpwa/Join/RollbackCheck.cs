@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Text.RegularExpressions;
 using Dpwa.Execution;
 using Dpwa.Peers;
+using Dpwa.Reconciliation;
 
 namespace Dpwa.Join;
 
@@ -15,7 +16,10 @@ internal readonly record struct CheckpointSource(ulong Scope, byte Training, int
 /// <param name="Name">The name of its file or folder.</param>
 /// <param name="Source">The worker that has written it; <c>default</c> if it has no state of Dpwa.</param>
 /// <param name="ContainedSteps">The steps that it contains.</param>
-internal sealed record FoundCheckpoint(string Name, CheckpointSource Source, long ContainedSteps);
+internal sealed record FoundCheckpoint(string Name, CheckpointSource Source, long ContainedSteps)
+{
+    public ModelProgress Progress => ModelProgress.OfSteps(ContainedSteps);
+}
 
 /// <summary>Recognizes a checkpoint that the user has chosen over a newer one, so that the relay's model does not overrule it.</summary>
 /// <remarks>
@@ -32,8 +36,8 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     /// <summary>The ID of the checkpoint that the program has loaded; 0 if there is none.</summary>
     private ulong _loadedId;
 
-    /// <summary>The steps in the newest checkpoint that the user has passed over.</summary>
-    private long _newestWork;
+    /// <summary>The progress of the newest checkpoint that the user has passed over; null if there is none.</summary>
+    private ModelProgress? _newest;
 
     /// <summary>Whether the loaded checkpoint was written in another cluster, or under another run name.</summary>
     private bool _isOfOtherRun;
@@ -59,7 +63,7 @@ internal sealed partial class RollbackCheck(WorkerContext context)
         _loadedId = NameHash.Of(state);
         Choice = null;
         HasCompared = false;
-        _newestWork = 0;
+        _newest = null;
         _isOfOtherRun = source.Scope != Scope;
         HasOwnCheckpoint = !_isOfOtherRun;
         if (_isOfOtherRun)
@@ -80,7 +84,7 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     public void Compare(FoundCheckpoint loaded, FoundCheckpoint other, DateTime writtenAt)
     {
         HasCompared = true;
-        if (other.ContainedSteps <= Math.Max(loaded.ContainedSteps, _newestWork) || !IsSameRun(loaded.Source, other.Source))
+        if (!other.Progress.IsAheadOf(_newest ?? loaded.Progress) || !IsSameRun(loaded.Source, other.Source))
             return;
         if (NameOfLatest().IsMatch(loaded.Name) || AreNamedByRank(loaded, other))
             return;
@@ -90,7 +94,7 @@ internal sealed partial class RollbackCheck(WorkerContext context)
         if (writtenAt >= program.StartTime.ToUniversalTime())
             return;
         Choice = (loaded.Name, other.Name);
-        _newestWork = other.ContainedSteps;
+        _newest = other.Progress;
     }
 
     /// <summary>Returns true if the model of a run with this origin would undo the user's choice; otherwise, false.</summary>

@@ -1,16 +1,17 @@
+using Dpwa.Reconciliation;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Membership;
 
 /// <summary>Identifies a final model; <c>default</c> means none.</summary>
 /// <param name="Nonce">A number other than 0. A successor keeps it, so that the workers recognize each other's saves.</param>
-/// <param name="Progress">The part of the plan that the model contains; without a plan, its steps.</param>
+/// <param name="Amount">The part of the plan that the model contains; without a plan, its steps.</param>
 /// <param name="Workers">The number of workers in the mean.</param>
 /// <param name="IsComplete">Whether the plan is complete, so that training on would add nothing.</param>
-internal readonly record struct FinalId(uint Nonce, double Progress, int Workers, bool IsComplete)
+internal readonly record struct FinalId(uint Nonce, double Amount, int Workers, bool IsComplete)
 {
-    /// <summary>Returns true if this model may replace one that a disconnected group has saved; otherwise, false.</summary>
-    public bool IsBetterThan(in FinalId other) => (Progress, Workers).CompareTo((other.Progress, other.Workers)) > 0;
+    /// <summary>The place of the model in the order, for example against one that a disconnected group has saved.</summary>
+    public ModelProgress Progress => new(IsComplete, Amount, Workers);
 
     public static FinalId Read(ref WireReader reader)
     {
@@ -18,7 +19,7 @@ internal readonly record struct FinalId(uint Nonce, double Progress, int Workers
         if (nonce == 0)
             return default;
         var id = new FinalId(nonce, reader.Fixed<double>(), (int)reader.Number(int.MaxValue), reader.Flag());
-        return reader.Require(double.IsFinite(id.Progress) && id.Progress >= 0) ? id : default;
+        return reader.Require(double.IsFinite(id.Amount) && id.Amount >= 0) ? id : default;
     }
 
     public void Write(ref WireWriter writer)
@@ -26,13 +27,13 @@ internal readonly record struct FinalId(uint Nonce, double Progress, int Workers
         writer.Number(Nonce);
         if (Nonce == 0)
             return;
-        writer.Fixed(Progress);
+        writer.Fixed(Amount);
         writer.Number(Workers);
         writer.Flag(IsComplete);
     }
 }
 
-/// <summary>The description of a final model, which the saver announces in its entry of the record.</summary>
+/// <summary>The description of a final model, which the saver announces in its entry of the membership table.</summary>
 /// <param name="Id">Its identity.</param>
 /// <param name="Samples">The samples that were planned, and those that were read.</param>
 /// <param name="Shares">What it has of each worker, by ID. In a large cluster, those that are included in full are omitted.</param>

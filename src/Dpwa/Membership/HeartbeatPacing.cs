@@ -1,14 +1,16 @@
 namespace Dpwa.Membership;
 
-/// <summary>Decides when urgent changes of the record are sent. The lock of <see cref="SharedMembership"/> serializes the calls.</summary>
+/// <summary>
+/// Decides when urgent changes of the membership table are sent. The lock of <see cref="SharedMembership"/> serializes the calls.
+/// </summary>
 /// <remarks>
-/// Normally, an urgent change sends the whole record to all peers at once. At the end of a run, every worker changes its entry
+/// Normally, an urgent change sends the whole membership table to all peers at once. At the end of a run, every worker changes its entry
 /// several times, which would fill a slow link. If the link's speed is set, only this worker's own entry goes out at once, and
-/// the whole record follows after a delay, with all changes that have arrived meanwhile.
+/// the whole membership table follows after a delay, with all changes that have arrived meanwhile.
 /// </remarks>
 internal sealed class HeartbeatPacing
 {
-    /// <summary>The share of the link's bandwidth that broadcasts of the whole record may take.</summary>
+    /// <summary>The share of the link's bandwidth that broadcasts of the whole membership table may take.</summary>
     private const double MaxShareOfLink = 0.02;
 
     private volatile bool _hasUrgentChange;
@@ -36,7 +38,7 @@ internal sealed class HeartbeatPacing
             _isOwnEntryDue = true;
     }
 
-    /// <summary>Returns true if the caller must now send the whole record on all of its connections.</summary>
+    /// <summary>Returns true if the caller must now send the whole membership table on all of its connections.</summary>
     public bool TakeBroadcast(MembershipMessage record, int connections, TimeSpan now)
     {
         if (!_hasUrgentChange)
@@ -54,7 +56,9 @@ internal sealed class HeartbeatPacing
         return true;
     }
 
-    /// <summary>Returns true if the caller must now send this worker's entry to the peers that do not get the whole record.</summary>
+    /// <summary>
+    /// Returns true if the caller must now send this worker's entry to the peers that do not get the whole membership table.
+    /// </summary>
     public bool TakeOwnEntry()
     {
         bool isDue = _isOwnEntryDue;

@@ -19,7 +19,7 @@ internal sealed class HeartbeatReceiver(
 {
     private volatile PreviousRun? _previous;
 
-    /// <summary>Called after each heartbeat once the record says that the final model has been saved.</summary>
+    /// <summary>Called after each heartbeat once the membership table says that the final model has been saved.</summary>
     public required Action HeardOfSaves { get; init; }
 
     /// <summary>Checks the sender of a link's last message. If it belongs to this run, the two agree on the run's ID.</summary>
@@ -27,8 +27,10 @@ internal sealed class HeartbeatReceiver(
     public RefusalReason? Admit(Link link) =>
         shared.Use((Receiver: this, Link: link), static (record, call) => call.Receiver.AdmitTo(record, call.Link));
 
-    /// <summary>Merges the record in the heartbeat or goodbye that has just arrived, and replies if the peer expects it.</summary>
-    /// <exception cref="TransportException">The record is invalid.</exception>
+    /// <summary>
+    /// Merges the membership table in the heartbeat or goodbye that has just arrived, and replies if the peer expects it.
+    /// </summary>
+    /// <exception cref="TransportException">The membership table is invalid.</exception>
     public void Received(Link link)
     {
         // The training thread may begin the next run at any time, so remember the run to which the sender was admitted.

@@ -4,9 +4,9 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Membership;
 
-/// <summary>Runs the background loop that sends the record to peers.</summary>
+/// <summary>Runs the background loop that sends the membership table to peers.</summary>
 /// <remarks>
-/// In each tick, the record is sent to a few connected peers, which reply with theirs. An urgent change wakes the loop early,
+/// In each tick, the membership table is sent to a few connected peers, which reply with theirs. An urgent change wakes the loop early,
 /// and goes to all of them. A heartbeat is not a request, so it never collides with an exchange.
 /// </remarks>
 internal sealed class HeartbeatSender
@@ -14,10 +14,12 @@ internal sealed class HeartbeatSender
     /// <summary>The number of connections that get a heartbeat in each tick.</summary>
     private const int Fanout = 2;
 
-    /// <summary>In a larger cluster without a plan, nothing depends on the record before the end, so it is not sent until then.</summary>
+    /// <summary>
+    /// In a larger cluster without a plan, nothing depends on the membership table before the end, so it is not sent until then.
+    /// </summary>
     private const int ManyWorkers = 32;
 
-    /// <summary>The pause after a broadcast, per entry of the record, so that a burst of changes is batched.</summary>
+    /// <summary>The pause after a broadcast, per entry of the membership table, so that a burst of changes is batched.</summary>
     private static readonly TimeSpan PausePerEntry = TimeSpan.FromMilliseconds(1);
 
     private readonly RpcEndpoint _endpoint;
@@ -56,7 +58,7 @@ internal sealed class HeartbeatSender
             _endpoint.RunInBackground(RunAsync);
     }
 
-    /// <summary>Wakes the loop and all who wait for the record, after an urgent change or when the worker shuts down.</summary>
+    /// <summary>Wakes the loop and all who wait for the membership table, after an urgent change or when the worker shuts down.</summary>
     public void Wake()
     {
         _alarm.Ring();
@@ -66,7 +68,7 @@ internal sealed class HeartbeatSender
     /// <summary>Makes the loop retry unreachable peers without their backoff. Call it during an edit.</summary>
     public void RequestRedial() => _mustRedial = true;
 
-    /// <summary>Keeps the record from filling a slow link at the end of this run. See <see cref="HeartbeatPacing"/>.</summary>
+    /// <summary>Keeps the membership table from filling a slow link at the end of this run. See <see cref="HeartbeatPacing"/>.</summary>
     public void Pace(double bytesPerSecond)
     {
         _record.Use(_ => _pacing.BytesPerSecond = bytesPerSecond);
@@ -122,7 +124,7 @@ internal sealed class HeartbeatSender
         }
     }
 
-    /// <summary>Brings the record up to date, and encodes the messages that are due.</summary>
+    /// <summary>Brings the membership table up to date, and encodes the messages that are due.</summary>
     private Beat Prepare(MembershipTable record, Link[] links, WorkerEntry[] lateStarters, bool isTick)
     {
         if (isTick)
@@ -181,7 +183,7 @@ internal sealed class HeartbeatSender
         _targets.Dial(beat.Tick, beat.RecentlyHeard, needsAny: links.Length < Fanout);
     }
 
-    /// <summary>The connected peers that get the whole record.</summary>
+    /// <summary>The connected peers that get the whole membership table.</summary>
     private enum Audience
     {
         Nobody,

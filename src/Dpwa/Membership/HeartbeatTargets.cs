@@ -52,7 +52,7 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
             return;
         _dialedAt = tick;
 
-        // In a large cluster, most peers are not in the record. One new connection in a tick keeps the gossip mixing.
+        // In a large cluster, most peers are not in the membership table. One new connection in a tick keeps the gossip mixing.
         IReadOnlyList<ulong> ids = endpoint.Peers.List.Ids;
         int dialsLeft = ids.Count > MembershipFormat.MaxEntries ? 1 : MaxDials;
         for (int tried = 0; tried < Math.Min(ids.Count, MaxCandidates) && dialsLeft > 0; tried++)

@@ -42,7 +42,7 @@ internal sealed class Heartbeats
         Receiver = new(endpoint, _record, Identity, Experiments, Liveness, History, _pacing, Sender) { HeardOfSaves = AcknowledgeSaves };
     }
 
-    /// <summary>Occurs on any thread when the record has changed.</summary>
+    /// <summary>Occurs on any thread when the membership table has changed.</summary>
     public event Action? Changed
     {
         add => _record.Changed += value;
@@ -64,7 +64,7 @@ internal sealed class Heartbeats
     /// <summary>Tells which workers are alive.</summary>
     public PeerLiveness Liveness { get; }
 
-    /// <summary>Sends the record, in a background loop.</summary>
+    /// <summary>Sends the membership table, in a background loop.</summary>
     public HeartbeatSender Sender { get; }
 
     /// <summary>Merges the records that peers send.</summary>
@@ -85,10 +85,12 @@ internal sealed class Heartbeats
     /// <summary>Whether the first step is published at once, so that peers need not wait for a tick to count this trainer.</summary>
     public bool AnnouncesFirstStep { get; set; }
 
-    /// <summary>Returns the record with this worker's latest step counts, which <see cref="View"/> may lack until the next tick.</summary>
+    /// <summary>
+    /// Returns the membership table with this worker's latest step counts, which <see cref="View"/> may lack until the next tick.
+    /// </summary>
     public MembershipSnapshot ViewWithCounts() => _record.RefreshView();
 
-    /// <summary>Waits until the record is no longer the given one, or for a tick. Shutting down ends the wait too.</summary>
+    /// <summary>Waits until the membership table is no longer the given one, or for a tick. Shutting down ends the wait too.</summary>
     public async Task WhenChangedAsync(MembershipSnapshot seen)
     {
         var alarm = new Alarm(_endpoint);
@@ -186,7 +188,7 @@ internal sealed class Heartbeats
     private void AcknowledgeSaves() =>
         Publish(self => self with { KnownSaves = _record.Use(record => record.Saved?.Saves.Length ?? 0) });
 
-    /// <summary>Edits the record. If the function returns true, the change is sent without waiting for a tick.</summary>
+    /// <summary>Edits the membership table. If the function returns true, the change is sent without waiting for a tick.</summary>
     private void PublishEdit(Func<MembershipTable, bool> tryChange)
     {
         bool hasChanged = _record.TryEdit(record =>

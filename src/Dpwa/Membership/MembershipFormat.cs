@@ -3,7 +3,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Membership;
 
-/// <summary>The record as a heartbeat carries it.</summary>
+/// <summary>The membership table as a heartbeat carries it.</summary>
 /// <param name="Entries">The entries, each with the sender's ticks since the last sign of life of its worker. For a dead worker, that is
 /// <see cref="FailureDetector.Dead"/> plus its <see cref="FailureCause"/>.</param>
 /// <param name="Stop">The explicit end of the run, if there is one.</param>
@@ -27,7 +27,7 @@ internal static class MembershipFormat
     /// <summary>The maximum number of entries.</summary>
     public const int MaxEntries = 128;
 
-    /// <summary>The number of final models that a record passes on.</summary>
+    /// <summary>The number of final models that a membership table passes on.</summary>
     private const int MaxAnnounced = 3;
 
     /// <summary>The maximum size of the description of a final model.</summary>
@@ -42,7 +42,7 @@ internal static class MembershipFormat
     /// <summary>The maximum size of an entry with the longest name.</summary>
     private const int MaxEntryBytes = 402 + MaxHost;
 
-    /// <summary>The maximum size of everything else in a record.</summary>
+    /// <summary>The maximum size of everything else in a membership table.</summary>
     private const int MaxEndBytes = 2600 + MainState.MaxLength + MaxAnnounced * MaxAnnouncedBytes;
 
     /// <summary>The limit of all counts, such as steps, samples and bytes.</summary>
@@ -80,7 +80,7 @@ internal static class MembershipFormat
         All = 15,
     }
 
-    /// <summary>Encodes a record so that it fits into one message.</summary>
+    /// <summary>Encodes a membership table so that it fits into one message.</summary>
     public static byte[] Encode(MembershipMessage record)
     {
         byte[] detailed = Encode(record, hasDetails: true);

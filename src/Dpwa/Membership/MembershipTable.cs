@@ -8,7 +8,7 @@ namespace Dpwa.Membership;
 internal readonly record struct Evidence(bool HasHungUp, long? OpenTicks);
 
 /// <summary>
-/// The gossiped record of a run: an entry for each worker, the explicit stop, and the saved result. It is a state-based CRDT, so records
+/// The membership table of a run: an entry for each worker, the explicit stop, and the saved result. It is a state-based CRDT, so records
 /// can be merged in any order. It has no lock and does no I/O.
 /// </summary>
 /// <remarks>
@@ -81,7 +81,9 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
             _peers[saved.Id] = Restarted(saved) with { Heartbeat = 0 };
     }
 
-    /// <summary>Takes the steps of a rank from a ledger, if the record has lost them together with all processes that knew them.</summary>
+    /// <summary>
+    /// Takes the steps of a rank from a ledger, if the membership table has lost them together with all processes that knew them.
+    /// </summary>
     public void Recount(int rank, long steps, long samples)
     {
         WorkerEntry known = _peers.Values.FirstOrDefault(peer => peer.Rank == rank) ?? new(WorkerNames.NameOf(rank), rank);
@@ -174,7 +176,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
             _detector.Heard(peer);
     }
 
-    /// <summary>Returns true if the record knows only an earlier process of a peer; otherwise, false.</summary>
+    /// <summary>Returns true if the membership table knows only an earlier process of a peer; otherwise, false.</summary>
     public bool HasRestarted(ulong peer, ulong incarnation) => _peers.GetValueOrDefault(peer)?.Incarnation < incarnation;
 
     /// <summary>Marks a peer that <see cref="HasRestarted"/> as training, before its first heartbeat arrives.</summary>
@@ -194,7 +196,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     /// <summary>Stops waiting for a peer that trains another model or experiment, or has other terms.</summary>
     public void Exclude(ulong peer) => _detector.Forget(peer);
 
-    /// <summary>Returns true if the record has an entry for this incarnation of a peer; otherwise, false.</summary>
+    /// <summary>Returns true if the membership table has an entry for this incarnation of a peer; otherwise, false.</summary>
     public bool Knows(ulong peer, ulong incarnation) => _peers.GetValueOrDefault(peer)?.Incarnation == incarnation;
 
     /// <summary>Returns the peers whose heartbeats arrive through others, so that they need no connection, unless they merge.</summary>
@@ -207,7 +209,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     ];
 
     /// <summary>
-    /// Merges a peer's record. Returns true if it contains a change that should be forwarded immediately; otherwise, false.
+    /// Merges a peer's membership table. Returns true if it contains a change that should be forwarded immediately; otherwise, false.
     /// </summary>
     public bool Merge(MembershipMessage theirs)
     {
@@ -218,7 +220,9 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
         return isUrgent;
     }
 
-    /// <summary>Merges a stop request. All workers resolve a conflict in the same way. Returns true if the record changed.</summary>
+    /// <summary>
+    /// Merges a stop request. All workers resolve a conflict in the same way. Returns true if the membership table changed.
+    /// </summary>
     public bool Merge(StopRequest? stop)
     {
         if (stop is null)
@@ -229,7 +233,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
         return true;
     }
 
-    /// <summary>Merges a saved result, unless a better model is known to be saved. Returns true if the record changed.</summary>
+    /// <summary>Merges a saved result, unless a better model is known to be saved. Returns true if the membership table changed.</summary>
     public bool Merge(SavedResult? saved)
     {
         if (saved is null)
@@ -239,7 +243,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
         return !ReferenceEquals(Saved, before);
     }
 
-    /// <summary>Merges the main process's state. Returns true if the record changed.</summary>
+    /// <summary>Merges the main process's state. Returns true if the membership table changed.</summary>
     public bool Merge(MainState? state)
     {
         if (state?.Supersedes(MainState) is not true)
@@ -248,7 +252,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
         return true;
     }
 
-    /// <summary>Returns the record for a heartbeat. It includes the dead, whose counts the summary needs.</summary>
+    /// <summary>Returns the membership table for a heartbeat. It includes the dead, whose counts the summary needs.</summary>
     public MembershipMessage ToMessage() => new(
         [(Self, 0), .. _peers.Values.Where(peer => peer.HasJoined).Select(peer => (peer, SilenceToTell(peer.Id)))], Stop, Saved)
     {
@@ -318,6 +322,8 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
             _detector.Settle(entry.Id, (FailureCause)(silence - FailureDetector.Dead));
         if (entry.Heartbeat <= (known?.Heartbeat ?? 0))
             return false;
+        if (_isUnanswered && !_peers.Values.Any(peer => peer.HasJoined))
+            ExpectAgain();
         _peers[entry.Id] = entry;
 
         if (known is null)
@@ -333,6 +339,13 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
 
         static (RunStage, uint, int, bool, bool, bool) UrgentFieldsOf(WorkerEntry one) =>
             (one.Stage, one.Accepted, one.KnownSaves, one.HoldsModel, one.HasStoppedWaiting, one.IsStalled);
+    }
+
+    /// <summary>Gives the other peers time to connect, because the first route to any of them has just opened.</summary>
+    private void ExpectAgain()
+    {
+        foreach (WorkerEntry peer in _peers.Values.Where(peer => !peer.IsRestored))
+            _detector.Heard(peer.Id);
     }
 
     /// <summary>After a restart, continues from the heartbeat number and the counts of the previous process.</summary>

@@ -1,3 +1,4 @@
+using Dpwa.Reconciliation;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Membership;
@@ -17,7 +18,8 @@ internal readonly record struct ModelOffer(byte Run, long ContainedSteps, FinalI
     /// <summary>Whether the model no longer changes, and its worker stays only until the relay has it.</summary>
     public bool IsMerged => IsFinal || Revision > 0;
 
-    private (long, long) Order => IsFinal ? (Revision, ContainedSteps) : (ContainedSteps, Revision);
+    /// <summary>The place of the model among those that are in training. An interrupted mean wins a tie.</summary>
+    public ModelProgress Progress => new(IsComplete: false, ContainedSteps, MergedWorkers: Revision);
 
     public static ModelOffer Read(ref WireReader reader) =>
         new(reader.Fixed<byte>(), reader.Number(long.MaxValue), FinalId.Read(ref reader), (int)reader.Number(int.MaxValue));
@@ -37,7 +39,9 @@ internal readonly record struct ModelOffer(byte Run, long ContainedSteps, FinalI
         if (bothExist && Run != other.Run)
             return new RunId { Number = other.Run }.Precedes(new() { Number = Run });
         if (Final.Nonce != other.Final.Nonce)
-            return Final.IsBetterThan(other.Final);
-        return Order.CompareTo(other.Order) > 0;
+            return Final.Progress.IsAheadOf(other.Final.Progress);
+        if (IsFinal && Revision != other.Revision)
+            return Revision > other.Revision;
+        return Progress.IsAheadOf(other.Progress);
     }
 }

@@ -3,7 +3,7 @@ using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Membership;
 
-/// <summary>Tells which workers are alive, and adds the transport's and the launcher's observations to the record.</summary>
+/// <summary>Tells which workers are alive, and adds the transport's and the launcher's observations to the membership table.</summary>
 /// <remarks>
 /// Missing heartbeats alone do not tell a crash from an outage, a long transfer or a slow start. The heartbeat loop therefore
 /// calls <see cref="Update"/> each time that it wakes up.

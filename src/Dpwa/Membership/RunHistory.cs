@@ -71,7 +71,7 @@ internal sealed class RunHistory
     /// <summary>Remembers the age at the end of a step, for the next checkpoint.</summary>
     public void MarkStep() => _ageAtLastStep = Age;
 
-    /// <summary>Returns the part of the record that belongs in a checkpoint.</summary>
+    /// <summary>Returns the part of the membership table that belongs in a checkpoint.</summary>
     public MembershipMessage Counts()
     {
         IEnumerable<WorkerEntry> trained = _record.RefreshView().All.Where(entry => entry.Steps > 0).Take(MembershipFormat.MaxEntries);

@@ -74,7 +74,7 @@ internal readonly record struct RunId(uint Value, byte Number, RunPrecedence Pre
 
     /// <summary>Returns this worker's ID after it has met a peer; null if the two belong to different runs.</summary>
     /// <param name="peer">The peer's ID.</param>
-    /// <param name="isKnown">Whether the peer's process is in this worker's record. Its ID may not have converged yet.</param>
+    /// <param name="isKnown">Whether the peer's process is in this worker's membership table. Its ID may not have converged yet.</param>
     public RunId? Meet(in RunId peer, bool isKnown)
     {
         if (peer.Value == 0)

@@ -106,7 +106,7 @@ internal sealed class RunIdentity
 
     /// <summary>Agrees on the ID with a peer of the same run.</summary>
     /// <param name="theirs">The peer's header.</param>
-    /// <param name="isKnown">Whether the peer's process is in this worker's record.</param>
+    /// <param name="isKnown">Whether the peer's process is in this worker's membership table.</param>
     /// <param name="ofExperiment">The reason to reject the peer's experiment, if any.</param>
     /// <returns>The reason to reject the peer; null if it belongs to this run.</returns>
     public RefusalReason? Meet(in RunHeader theirs, bool isKnown, RefusalReason? ofExperiment)

@@ -26,9 +26,9 @@ internal sealed record SavedResult(FinalId Model, string Worker, string Path, ui
     /// <summary>Chooses between two different models. The nonce breaks a tie, so that all workers choose the same one.</summary>
     private SavedResult WinnerAgainst(SavedResult other)
     {
-        if (other.Model.IsBetterThan(Model))
+        if (other.Model.Progress.IsAheadOf(Model.Progress))
             return other;
-        if (Model.IsBetterThan(other.Model))
+        if (Model.Progress.IsAheadOf(other.Model.Progress))
             return this;
         return other.Model.Nonce > Model.Nonce ? other : this;
     }

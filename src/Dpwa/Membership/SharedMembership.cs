@@ -2,8 +2,8 @@ namespace Dpwa.Membership;
 
 /// <summary>Shares the <see cref="MembershipTable"/> between the training thread, the heartbeat loop and the connections.</summary>
 /// <remarks>
-/// The training thread reads the record in every step, but the record changes much less often. Readers therefore get an
-/// immutable <see cref="View"/>, which is cached until the next edit. The parts of <see cref="Heartbeats"/> reach the record
+/// The training thread reads the membership table in every step, but the membership table changes much less often. Readers therefore get an
+/// immutable <see cref="View"/>, which is cached until the next edit. The parts of <see cref="Heartbeats"/> reach the membership table
 /// itself through callbacks. These run under the lock, may be nested, and never overlap with the change to the next run.
 /// </remarks>
 internal sealed class SharedMembership(MembershipTable first)
@@ -15,7 +15,10 @@ internal sealed class SharedMembership(MembershipTable first)
     /// <summary>Occurs when <see cref="NotifyChanged"/> is called.</summary>
     public event Action? Changed;
 
-    /// <summary>An immutable copy of the record. It stays the same object until the record is edited or the view is refreshed.</summary>
+    /// <summary>
+    /// An immutable copy of the membership table. It stays the same object until the membership table is edited or the view is
+    /// refreshed.
+    /// </summary>
     public MembershipSnapshot View
     {
         get
@@ -45,7 +48,9 @@ internal sealed class SharedMembership(MembershipTable first)
             return function(_current, argument);
     }
 
-    /// <summary>Calls a function under the lock. If it returns true, it has changed the record, and the view is discarded.</summary>
+    /// <summary>
+    /// Calls a function under the lock. If it returns true, it has changed the membership table, and the view is discarded.
+    /// </summary>
     /// <returns>The result of the function.</returns>
     public bool TryEdit(Func<MembershipTable, bool> tryChange)
     {
@@ -58,14 +63,14 @@ internal sealed class SharedMembership(MembershipTable first)
         }
     }
 
-    /// <summary>Changes the record under the lock, and discards the view.</summary>
+    /// <summary>Changes the membership table under the lock, and discards the view.</summary>
     public void Edit(Action<MembershipTable> change) => TryEdit(record =>
     {
         change(record);
         return true;
     });
 
-    /// <summary>Replaces the record with that of the next run.</summary>
+    /// <summary>Replaces the membership table with that of the next run.</summary>
     public void Replace(MembershipTable next) => Edit(_ => _current = next);
 
     /// <summary>Wakes those who wait for a change. Do not call it from a callback.</summary>

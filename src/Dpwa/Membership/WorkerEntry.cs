@@ -24,7 +24,7 @@ internal enum RunStage : byte
     Left,
 }
 
-/// <summary>One worker's entry in the record. Only that worker writes it, and the copy with the greater heartbeat wins.</summary>
+/// <summary>One worker's entry in the membership table. Only that worker writes it, and the copy with the greater heartbeat wins.</summary>
 /// <param name="Name">The worker's name.</param>
 /// <param name="Rank">Its rank.</param>
 internal sealed record WorkerEntry(string Name, int Rank)

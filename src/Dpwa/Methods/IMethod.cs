@@ -7,7 +7,7 @@ namespace Dpwa.Methods;
 
 /// <summary>A gossip method, as the rest of the worker sees it. A method owns its state and its messages.</summary>
 /// <remarks>The training thread calls the members that read or change the live model. Any thread may call the others.</remarks>
-internal interface IMethod : IPeerUpdates, IDisposable
+internal interface IMethod : IPeerUpdates, ICatchUp, IDisposable
 {
     /// <summary>The name of the method that is in use.</summary>
     string Name { get; }

@@ -5,6 +5,7 @@ using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Pairwise;
 using Dpwa.Methods.Pull;
 using Dpwa.Methods.Sparse;
+using Dpwa.Reconciliation;
 
 namespace Dpwa.Methods;
 
@@ -24,7 +25,7 @@ internal static class MethodFactory
         if (oneWay is not null || options.Method == GossipMethods.Pull)
         {
             parts.Heartbeats.Identity.FixMethod(default);
-            return oneWay is null ? CreatePull(parts) : OneWayWiring.Create(parts, oneWay, sharesAnchor: false);
+            return oneWay is null ? CreatePull(parts) : OneWayWiring.Create(parts, oneWay, KindOf(oneWay));
         }
 
         if (options.Method != GossipMethods.Auto || !MethodChoice.MayUseSparse(options))
@@ -40,7 +41,7 @@ internal static class MethodFactory
         parts.Heartbeats.Identity.FixMethod(MethodVote.Fixed(isSparse));
         if (!isSparse)
             return CreateAdPsgd(parts);
-        return OneWayWiring.Create(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), sharesAnchor: true);
+        return OneWayWiring.Create(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), MethodKind.Sparse);
     }
 
     /// <summary>Creates the receiving half of sparse gossip, for a relay.</summary>
@@ -55,21 +56,30 @@ internal static class MethodFactory
         _ => false,
     };
 
+    private static MethodKind KindOf(OneWayMethod method)
+    {
+        if (method is GoSgd)
+            return MethodKind.Averaging;
+        return method.RequiresCommonModel ? MethodKind.CommonModel : MethodKind.AnyLag;
+    }
+
     private static AdPsgdMethod CreateAdPsgd(MethodParts parts)
     {
         parts.Transport.Pool.ExchangesAreMutual = true;
         var swaps = new ModelSwap(
             parts.Context, parts.Transport, parts.Replica, parts.History, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,
             parts.Entry, new SwapTimes(parts.Context, parts.Policies));
+        var catchUp = new SnapshotCatchUp(parts.Context, parts.History, parts.Transfer, parts.Decisions, parts.Results, parts.Entry);
         return new AdPsgdMethod(
             parts.Context, parts.Replica, parts.Live, parts.Policies, parts.Decisions, parts.Results, parts.Steps, swaps,
-            CreateExchange(parts, swaps));
+            CreateExchange(parts, swaps), catchUp);
     }
 
     private static PullMethod CreatePull(MethodParts parts)
     {
         // Each peer gets the snapshot of the step in which it asks.
         parts.Server.MaxVersions = int.MaxValue;
+        parts.History.Method = MethodKind.AnyLag;
         return new PullMethod(
             parts.Context, parts.Transport, parts.Replica, parts.Live, parts.Comparison, parts.Decisions, parts.Results, parts.Steps,
             pull => CreateExchange(parts, pull));

@@ -2,7 +2,6 @@ using Dpwa.Execution;
 using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Policies;
-using Dpwa.Progress;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
 using Dpwa.Transport;
@@ -67,9 +66,6 @@ internal sealed class MethodParts
     public SnapshotServer Server { get; }
 
     public required RunEntry Entry { get; init; }
-
-    /// <summary>Returns the planned steps of all workers; null if they are not known.</summary>
-    public Func<long?> PlannedSteps { get; init; } = static () => null;
 
     /// <summary>Returns <see cref="OptimizerScale.Beta1Phase"/>.</summary>
     public Func<double>? Beta1Phase { get; init; }

@@ -282,6 +282,22 @@ internal sealed class PeerTable
     /// <summary>Whether a message of any peer has arrived.</summary>
     public bool HasMetAny => NamesOf(static record => record.Incarnation != 0).Length > 0;
 
+    /// <summary>The longest duration of the last swap with each peer; zero before the first.</summary>
+    public TimeSpan SlowestSwap
+    {
+        get
+        {
+            float seconds = 0;
+            lock (_lock)
+            {
+                foreach (PeerRecord record in _records.Values)
+                    seconds = Math.Max(seconds, record.SwapSeconds);
+            }
+
+            return TimeSpan.FromSeconds(seconds);
+        }
+    }
+
     public IReadOnlyList<PeerStatus> Statuses(TimeSpan now)
     {
         lock (_lock)

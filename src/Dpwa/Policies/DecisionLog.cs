@@ -138,10 +138,10 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
         string peer = context.NameOf(theirs.Sender);
         lock (_lock)
             _lastTransfer = (peer, currentStep(), work.Steps);
-        if (work.Steps >= Staleness.FewSteps)
+        if (work.Steps >= Reconciler.FewSteps)
             Log.WorkDiscarded(context.Name, peer, work.Steps, work.Fate);
-        else if (own.Clock >= Staleness.FewSteps)
-            Log.WeightsWereStale(context.Name, peer, theirs.ContainedSteps - own.ContainedSteps);
+        else if (own.Clock >= Reconciler.FewSteps)
+            Log.WeightsWereStale(context.Name, peer, ModelProgress.Of(theirs).LeadOver(ModelProgress.Of(own)));
         else if (IsRejoining)
             Log.Rejoined(peer, theirs.ContainedSteps);
         else if (!hasOtherWeights)

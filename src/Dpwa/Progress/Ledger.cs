@@ -97,6 +97,9 @@ internal sealed class Ledger
     /// <summary>The steps of all workers that the model contains.</summary>
     public long ContainedSteps => Sum(_received);
 
+    /// <summary>The number of step counters of which the model contains any steps.</summary>
+    public int Contributors => Counters - _received.AsSpan().Count(0u);
+
     /// <summary>The steps that all workers are known to have taken.</summary>
     public long KnownSteps => Sum(_steps);
 
@@ -124,6 +127,9 @@ internal sealed class Ledger
 
     /// <summary>Whether the model is complete, up to the <see cref="Tolerance"/>.</summary>
     public bool IsFull => IsAllRead && GapSamples <= Tolerance;
+
+    /// <summary>Whether the model is complete without having abandoned any more samples than that.</summary>
+    public bool IsComplete => IsAllRead && MissingSamples <= Tolerance;
 
     public bool HasSamplesToRead => !IsAllRead || !Repeats.IsEmpty;
 

@@ -71,7 +71,6 @@ internal readonly record struct ModelInfo
                 IsFromFirst = Bit(4),
                 IsIncomplete = Bit(5),
                 Loads = fields.Fixed<byte>(),
-                Lineage = fields.Fixed<ushort>(),
                 InitialWeights = fields.Fixed<InitialWeights>(),
                 Clock = NonNegative(fields.Fixed<double>(), "clock"),
             },
@@ -107,7 +106,6 @@ internal readonly record struct ModelInfo
 
         writer.Fixed((byte)bits);
         writer.Fixed(Version.Loads);
-        writer.Fixed(Version.Lineage);
         writer.Fixed(Version.InitialWeights);
         writer.Fixed(Version.Clock);
         writer.Fixed(Step);

@@ -12,11 +12,6 @@ internal readonly record struct ModelVersion
     /// <summary>Whether they are those of the first worker.</summary>
     public bool IsFromFirst { get; init; }
 
-    /// <summary>
-    /// An ID shared by models that have been averaged with each other, directly or indirectly; 0 before the first exchange.
-    /// </summary>
-    public ushort Lineage { get; init; }
-
     /// <summary>The number of times that the program has loaded weights during the training, modulo 256.</summary>
     public byte Loads { get; init; }
 

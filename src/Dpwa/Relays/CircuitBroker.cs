@@ -224,7 +224,9 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
         int? completedBy = admission!.End?.Rank;
         int? suspendedBy = completedBy is null ? admission.SuspendedBy : null;
         ulong endedBy = (completedBy ?? suspendedBy) is { } rank ? NameHash.Of(WorkerNames.NameOf(rank)) : 0;
-        request.Link!.Answer(new Calls(calls, endedBy, admission.Saved(), IsSuspended: suspendedBy is not null));
+        ModelOffer? saved = admission.Saved();
+        bool isSavedBest = saved?.Supersedes(Furthest?.Offer ?? default) is true;
+        request.Link!.Answer(new Calls(calls, endedBy, saved, IsSuspended: suspendedBy is not null) { IsSavedBest = isSavedBest });
         request.End();
     }
 

@@ -51,13 +51,16 @@ internal readonly record struct CallsRequest(TimeSpan Timeout, ModelOffer Offer,
 /// <param name="IsSuspended">Whether the run has ended only until a job continues it.</param>
 internal readonly record struct Calls(uint Count, ulong EndedBy, ModelOffer? Saved, bool IsSuspended = false) : IMessage
 {
+    /// <summary>Whether the saved model supersedes those of all connected workers.</summary>
+    public bool IsSavedBest { get; init; }
+
     public MessageType Type => MessageType.Calls;
 
     public static Calls Read(ICall call)
     {
         WireReader fields = call.Message.Fields;
         Calls calls = new((uint)fields.Number(uint.MaxValue), fields.Fixed<ulong>(), fields.Flag() ? ModelOffer.Read(ref fields) : null);
-        calls = calls with { IsSuspended = fields.Flag() };
+        calls = calls with { IsSuspended = fields.Flag(), IsSavedBest = fields.Flag() };
         return call.Valid(calls, fields);
     }
 
@@ -68,5 +71,6 @@ internal readonly record struct Calls(uint Count, ulong EndedBy, ModelOffer? Sav
         writer.Flag(Saved is not null);
         Saved?.Write(ref writer);
         writer.Flag(IsSuspended);
+        writer.Flag(IsSavedBest);
     }
 }

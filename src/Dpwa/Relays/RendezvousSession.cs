@@ -19,6 +19,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
 {
     private readonly Lock _lock = new();
     private ModelOffer? _saved;
+    private bool _isSavedBest;
     private TimeSpan? _relaysSince;
     private bool _wasTried;
     private bool _hasLostRelay;
@@ -42,6 +43,16 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         {
             lock (_lock)
                 return _saved;
+        }
+    }
+
+    /// <summary>The relay's model if the relay responds, and no connected worker has one as good; otherwise, null.</summary>
+    public ModelOffer? BestModel
+    {
+        get
+        {
+            lock (_lock)
+                return _isSavedBest && _relaysSince is not null ? _saved : null;
         }
     }
 
@@ -150,7 +161,10 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
     private void RecordRelayAnswer(in Calls calls)
     {
         lock (_lock)
+        {
             _saved = calls.Saved;
+            _isSavedBest = calls.IsSavedBest;
+        }
 
         // A suspension ends the training of a worker that was cut off meanwhile, but not that of the next job.
         FoundRunSuspended = calls.IsSuspended && (FoundRunSuspended || !_hasHeardRelay);

@@ -38,6 +38,9 @@ internal sealed class RendezvousSessions : IRelays
     /// <inheritdoc/>
     public string? EndedBy => Array.Find(_sessions, static session => session.EndedBy is not null)?.EndedBy;
 
+    /// <inheritdoc cref="RendezvousSession.BestModel"/>
+    public ModelOffer? BestModel => _chosen?.BestModel;
+
     /// <inheritdoc cref="RendezvousSession.FoundRunSuspended"/>
     public bool FoundRunSuspended => Array.Exists(_sessions, static session => session.FoundRunSuspended);
 

@@ -30,9 +30,9 @@ internal sealed class PeerCoverage
 
     /// <summary>Returns the best values among the live peers that follow the plan of a ledger.</summary>
     /// <param name="own">The ledger.</param>
-    /// <param name="record">Tells who is alive.</param>
+    /// <param name="members">Tells who is alive.</param>
     /// <param name="sinceStep">The step of this worker before which a count of missing samples is outdated.</param>
-    public BestCoverage Best(Ledger own, MembershipSnapshot record, long sinceStep)
+    public BestCoverage Best(Ledger own, MembershipSnapshot members, long sinceStep)
     {
         double coverage = 0;
         long missing = long.MaxValue;
@@ -41,7 +41,7 @@ internal sealed class PeerCoverage
         {
             foreach ((ulong peer, Report report) in _reports)
             {
-                if (report.Plan != own.Plan || record.IsGone(peer))
+                if (report.Plan != own.Plan || members.IsGone(peer))
                     continue;
                 coverage = Math.Max(coverage, report.Coverage);
                 isDone |= report.IsDone && report.Missing <= own.MissingSamples;

@@ -398,19 +398,12 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
         return Apply(plan, theirs, ledger, own, average.Result, result);
     }
 
-    /// <summary>
-    /// Publishes a peer's model in place as the shared state. If this worker's model has overtaken it during the transfer,
-    /// the worker only joins the peer's lineage, so that the two average from now on. On a slow network, any further state
-    /// transfer would be overtaken too.
-    /// </summary>
+    /// <summary>Publishes a peer's model in place as the shared state, unless this worker's has overtaken it during the transfer.</summary>
     private CommitResult Adopt(
         in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot? own, in OutlierEvidence evidence)
     {
-        if (Newest is not null && Reunion.HasOvertaken(Newest.Ledger, ledger) && !NeedsSameStartAs(theirs))
-        {
-            history.JoinLineage(theirs.Version.Lineage, theirs.Incarnation);
+        if (Newest is not null && Reconciler.HasOvertaken(Newest.Ledger, ledger) && !NeedsSameStartAs(theirs))
             return new(CommitOutcome.Superseded);
-        }
 
         var result = new CommitResult(CommitOutcome.Applied);
         if (policies.Outliers.CanJudge && Newest is not null)
@@ -424,7 +417,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
         return Apply(plan, theirs, ledger, own, model, result);
     }
 
-    private bool NeedsSameStartAs(in ModelInfo theirs) => Staleness.NeedSameStart(history.Version, theirs.Version, policies.Options);
+    private bool NeedsSameStartAs(in ModelInfo theirs) =>
+        policies.Options.Bootstrap == BootstrapSource.First && history.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
 
     /// <summary>Checks a model of the final merge, and publishes it in place as the shared state.</summary>
     private CommitResult AdoptFinal(

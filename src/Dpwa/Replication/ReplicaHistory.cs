@@ -18,9 +18,8 @@ namespace Dpwa.Replication;
 /// not received yet. One lock guards both ledgers and the version.
 /// </para>
 /// </remarks>
-/// <param name="incarnation">The worker's incarnation.</param>
 /// <param name="counter">The index of its step counter in a ledger.</param>
-internal sealed class ReplicaHistory(ulong incarnation, int counter)
+internal sealed class ReplicaHistory(int counter)
 {
     private readonly Lock _lock = new();
     private readonly Ledger _live = new();
@@ -34,7 +33,10 @@ internal sealed class ReplicaHistory(ulong incarnation, int counter)
     public FinalModel? Final { get; set; }
 
     /// <summary>Whether a packet has only its sender's last steps, as in sparse gossip, instead of all that its model contains.</summary>
-    public bool IsSparse { get; set; }
+    public bool IsSparse => Method == MethodKind.Sparse;
+
+    /// <summary>The kind of the worker's method, which sets it when it is created.</summary>
+    public MethodKind Method { get; set; }
 
     public PeerCoverage Peers { get; } = new();
 
@@ -78,6 +80,16 @@ internal sealed class ReplicaHistory(ulong incarnation, int counter)
         {
             lock (_lock)
                 return _shared.ContainedSteps;
+        }
+    }
+
+    /// <summary>The <see cref="Ledger.KnownSteps"/> of the shared state.</summary>
+    public long KnownSteps
+    {
+        get
+        {
+            lock (_lock)
+                return _shared.KnownSteps;
         }
     }
 
@@ -137,11 +149,11 @@ internal sealed class ReplicaHistory(ulong incarnation, int counter)
     }
 
     /// <summary>Continues from a checkpoint. Without a ledger, its steps count as this worker's.</summary>
-    public void Restore(CheckpointState state, ushort lineage, Ledger? ledger)
+    public void Restore(CheckpointState state, Ledger? ledger)
     {
         lock (_lock)
         {
-            _version = new ModelVersion { Clock = state.Clock, Lineage = lineage };
+            _version = new ModelVersion { Clock = state.Clock };
             _step = state.Step;
             _live.CopyFrom(ledger ?? new Ledger());
             _live.Unsent.Clear();
@@ -320,11 +332,7 @@ internal sealed class ReplicaHistory(ulong incarnation, int counter)
     public void Pulled(in ExchangePlan plan, in ModelInfo theirs, Ledger ledger)
     {
         lock (_lock)
-        {
-            if (plan.Action == ExchangeAction.Mix)
-                _version = _version with { Lineage = LineageAfter(Math.Max(_version.Lineage, theirs.Version.Lineage), theirs.Incarnation) };
             ApplyTo(_live, plan, _version, theirs, ledger);
-        }
     }
 
     /// <summary>
@@ -344,7 +352,6 @@ internal sealed class ReplicaHistory(ulong incarnation, int counter)
             _version = _version with
             {
                 Clock = Math.Max(_version.Clock + gained / workers, theirs.Clock),
-                Lineage = LineageAfter(Math.Max(_version.Lineage, theirs.Version.Lineage), theirs.Incarnation),
                 Loads = theirs.Version.IsLoadedAfter(_version) ? theirs.Version.Loads : _version.Loads,
             };
         }
@@ -368,13 +375,6 @@ internal sealed class ReplicaHistory(ulong incarnation, int counter)
     {
         lock (_lock)
             _version = _version with { Clock = Math.Max(0, _version.Clock - 1 + 1.0 / workers) };
-    }
-
-    /// <summary>Joins a lineage without an exchange. If that is 0, it starts the same new one as the peer.</summary>
-    public void JoinLineage(ushort lineage, ulong peerIncarnation)
-    {
-        lock (_lock)
-            _version = _version with { Lineage = LineageAfter(lineage, peerIncarnation) };
     }
 
     /// <summary>Continues with the step of the peer whose model was copied before the first step.</summary>
@@ -407,13 +407,11 @@ internal sealed class ReplicaHistory(ulong incarnation, int counter)
 
         _version = plan.Action switch
         {
-            _ when isReplaced => peer with { Lineage = LineageAfter(peer.Lineage, theirs.Incarnation) },
-            ExchangeAction.KeepOwn => now with { Lineage = LineageAfter(own.Lineage, theirs.Incarnation) },
+            _ when isReplaced => peer,
             ExchangeAction.Average => now with
             {
                 // Other exchanges may have lowered the clock since this one began.
                 Clock = Math.Clamp(now.Clock + peerWeight * (peer.Clock - own.Clock), 0, double.MaxValue),
-                Lineage = LineageAfter(Math.Max(own.Lineage, peer.Lineage), theirs.Incarnation),
                 Loads = peer.IsLoadedAfter(now) ? peer.Loads : now.Loads,
             },
             ExchangeAction.Mix => now with { Clock = peerWeight * peer.Clock + (1 - peerWeight) * now.Clock },
@@ -431,18 +429,5 @@ internal sealed class ReplicaHistory(ulong incarnation, int counter)
         if (isReplaced)
             Peers.Clear();
         Grace = 0;
-    }
-
-    /// <summary>Returns the lineage after an exchange. If there is none yet, both sides derive the same new one.</summary>
-    private ushort LineageAfter(ushort lineage, ulong peerIncarnation)
-    {
-        if (lineage != 0)
-            return lineage;
-
-        // The sum is the same on both sides. Fibonacci hashing reduces it to 16 bits, and the result is made odd, because 0 means
-        // that there is no lineage.
-        const ulong goldenRatio = 0x9E3779B97F4A7C15;
-        ulong hash = (incarnation + peerIncarnation) * goldenRatio;
-        return (ushort)((hash >> 48) | 1);
     }
 }

@@ -1,6 +1,7 @@
 using Dpwa.Execution;
 using Dpwa.Peers;
 using Dpwa.Progress;
+using Dpwa.Reconciliation;
 using Dpwa.Replication;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
@@ -47,7 +48,7 @@ internal sealed class DownloadSource(
         if (context.IsClosing)
             return 0;
         Response<ModelInfo> pong = await new Ping(EndsDownload: true).SendAsync(transport, peer).ConfigureAwait(false);
-        return Math.Max(0, pong.Value.ContainedSteps - Ledger.ContainedSteps);
+        return Math.Max(0, ModelProgress.Of(pong.Value).LeadOver(ModelProgress.Of(Ledger)));
     }
 
     private FetchRequest RequestFor(ByteRange range) => first with { Sequence = Info?.Sequence ?? first.Sequence, Fragment = range };

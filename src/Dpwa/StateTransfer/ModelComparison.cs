@@ -7,53 +7,32 @@ using Dpwa.Replication;
 
 namespace Dpwa.StateTransfer;
 
-/// <summary>Collects the inputs about a peer's model for <see cref="Staleness"/> and the <see cref="OutlierFilter"/>.</summary>
+/// <summary>Collects the inputs about a peer's model for the <see cref="Reconciler"/> and the <see cref="OutlierFilter"/>.</summary>
 /// <remarks>
-/// The policies know nothing about the cluster. This class gives them the number of live workers, the duration of steps
-/// and swaps, and the time since two workers last met. A <i>swap</i> is an exchange of whole models, and the
-/// <i>slack</i> is the number of steps by which a model may normally lag. The class has no state of its own.
+/// Those know nothing about the cluster. This class gives them the number of live workers, the duration of steps and swaps, and the
+/// time since two workers last met. It has no state of its own.
 /// </remarks>
 internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, WorkerPolicies policies)
 {
-    /// <summary>The number of swaps for which two workers may miss each other by chance.</summary>
-    private const int UsualSwapsApart = 4;
+    /// <summary>The situation of an exchange, without what is known about the links.</summary>
+    public Situation Situation => new(context.Options, history.Method, heartbeats.Liveness.LiveWorkers, policies.StepTime);
 
-    /// <summary>The steps of the smaller side, in multiples of a worker's slack, from which a swap replaces its model.</summary>
-    private const int SlacksOfLongOutage = 4;
-
-    public ClusterPace Pace => new(heartbeats.Liveness.LiveWorkers, policies.StepTime);
-
-    /// <summary>Decides whether an exchange is an average or a state transfer, and in which direction.</summary>
-    public ExchangeAction Decide(
-        in ModelVersion own, Ledger ownLedger, in ModelInfo theirs, Ledger theirLedger, bool allowsLag = false, TimeSpan swap = default)
+    /// <summary>The steps that this worker takes during a swap with its slowest peer; 0 before the first swap.</summary>
+    public double StepsPerSwap
     {
-        // A worker that has loaded weights keeps away from its peers on purpose.
-        if (!allowsLag && own.Loads == theirs.Version.Loads && WereParted(ownLedger, theirLedger, Pace))
-            return Reunion.Decide(ownLedger, theirLedger);
-
-        var ownHistory = new ModelHistory(own, ownLedger, history.Grace);
-        var peerHistory = new ModelHistory(theirs.Version, theirLedger, theirs.Grace);
-        return Staleness.Decide(ownHistory, peerHistory, Pace with { Swap = swap }, context.Options, allowsLag);
+        get
+        {
+            TimeSpan step = policies.StepTime;
+            return step > TimeSpan.Zero ? context.Peers.SlowestSwap / step : 0;
+        }
     }
 
-    /// <summary>Returns true if an outage has kept two models apart for so long that only one of them should go on.</summary>
-    public bool WereParted(Ledger own, Ledger theirLedger, ClusterPace pace)
+    /// <summary>Decides whether a swap or a pull is an average or a state transfer, and in which direction.</summary>
+    public ExchangeAction Decide(in ModelVersion own, Ledger ownLedger, in ModelInfo theirs, Ledger theirLedger)
     {
-        if (context.Options.Bootstrap == BootstrapSource.None || !Reunion.HaveDiverged(own, theirLedger, pace, context.Options))
-            return false;
-        if (history.IsSparse)
-            return true;
-
-        // Swaps over a slow link bring so much work at once that even neighbors with a fast one are far apart.
-        double slowestSwapSeconds = context.Peers.Ids.Max(peer => context.Peers.Record(peer)?.SwapSeconds) ?? 0;
-        if (slowestSwapSeconds == 0)
-            return false;
-        long stepsApart = Math.Min(own.StepsUnknownTo(theirLedger), theirLedger.StepsUnknownTo(own));
-
-        // An average keeps the work of both sides, so it is better after a short outage, and on a link that flaps.
-        if (stepsApart <= SlacksOfLongOutage * Staleness.SlackPerWorker(pace, context.Options))
-            return false;
-        return stepsApart * policies.StepTime.TotalSeconds > UsualSwapsApart * pace.Workers * slowestSwapSeconds;
+        var ownHistory = new ModelHistory(own, ownLedger) { Grace = history.Grace };
+        var peerHistory = new ModelHistory(theirs.Version, theirLedger) { Grace = theirs.Grace };
+        return Reconciler.Decide(ownHistory, peerHistory, Situation with { StepsPerTransfer = StepsPerSwap });
     }
 
     /// <summary>Returns the outlier filter's context for a model that includes the models of <paramref name="peers"/>.</summary>

@@ -1,5 +1,4 @@
 using Dpwa.Execution;
-using Dpwa.Progress;
 using Dpwa.Replication;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
@@ -54,11 +53,6 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
 
         try
         {
-            // This worker keeps training during a long copy. Without a common lineage, the peer would then have to copy the
-            // model again.
-            if (request is { Purpose: FetchPurpose.Copy, Sequence: 0 } && call.Record is not null && history.Version.Lineage == 0)
-                history.JoinLineage(lineage: 0, call.Message.Incarnation);
-
             ByteRange range = request.RangeIn(replica.Layout)!.Value;
             SnapshotMessage message = Describe(snapshot);
             if (request.WantsHashes)
@@ -81,16 +75,8 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
     private SnapshotMessage Describe(Snapshot snapshot)
     {
         if (snapshot.IsAnchor)
-            return new SnapshotMessage(WithLineage(history.Info with { Sequence = snapshot.Sequence }), history.AnchorLedger());
-        return new SnapshotMessage(WithLineage(history.InfoOf(snapshot, context.Now)), snapshot.Ledger);
-    }
-
-    /// <summary>Adds the worker's lineage to the description of a snapshot that was published before it had one.</summary>
-    private ModelInfo WithLineage(ModelInfo info)
-    {
-        if (info.Version.Lineage != 0)
-            return info;
-        return info with { Version = info.Version with { Lineage = history.Version.Lineage } };
+            return new SnapshotMessage(history.Info with { Sequence = snapshot.Sequence }, history.AnchorLedger());
+        return new SnapshotMessage(history.InfoOf(snapshot, context.Now), snapshot.Ledger);
     }
 
     /// <summary>Leases the requested snapshot, and counts it as being sent. Returns null and a reason if it cannot be sent.</summary>

@@ -1,4 +1,5 @@
 using Dpwa.Configuration;
+using Dpwa.Membership;
 using Dpwa.Storage;
 
 namespace Dpwa.Training;
@@ -14,19 +15,26 @@ internal sealed class EndMarkers(StateStore? store)
 {
     private const int MaxMarkers = 128;
 
+    // The markers of a suspension in the first training of a program, and in a later one.
     private const string SuspensionMarker = "suspended";
+    private const string LaterSuspensionMarker = "suspended-later";
 
     private string[] _marked = [];
 
-    /// <summary>Whether the last run was suspended, and no worker has trained since.</summary>
+    /// <summary>Whether the program's first training was suspended, and no worker has trained since.</summary>
     public bool IsSuspended => store?.Has(SuspensionMarker) is true;
 
-    public void WriteSuspension(uint run, string saver) => store?.TryWrite(SuspensionMarker, $"{run}\n{saver}");
+    public void WriteSuspension(RunId run, string saver) =>
+        store?.TryWrite(run.Number > 1 ? LaterSuspensionMarker : SuspensionMarker, $"{run.Value}\n{saver}");
 
-    public void DeleteSuspension() => store?.Delete(SuspensionMarker);
+    public void DeleteSuspension()
+    {
+        store?.Delete(SuspensionMarker);
+        store?.Delete(LaterSuspensionMarker);
+    }
 
     /// <summary>Returns the saver if the run with this ID is suspended; otherwise, null.</summary>
-    public string? SaverOfSuspended(uint run) => SaverIn(store?.Read(SuspensionMarker), run);
+    public string? SaverOfSuspended(uint run) => SaverIn(store?.Read(SuspensionMarker) ?? store?.Read(LaterSuspensionMarker), run);
 
     /// <summary>Leaves a marker for each absent worker, and removes those of workers that have returned since the last call.</summary>
     public void Write(IEnumerable<string> absent, uint run, string saver)

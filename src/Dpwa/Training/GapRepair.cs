@@ -36,7 +36,7 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
     /// <param name="ledger">A copy of the live ledger, which gets the same changes.</param>
     public void Review(Ledger ledger)
     {
-        bool isDue = history.Step >= _reviewedStep + Staleness.FewSteps * context.Options.ExchangeEvery
+        bool isDue = history.Step >= _reviewedStep + Reconciler.FewSteps * context.Options.ExchangeEvery
             && context.Now >= _reviewedAt + context.Options.Timeout;
 
         // At the end, waiting for late packets would cost more steps than repeating them.
@@ -100,7 +100,7 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
         // The request of a worker that is cut off is usually withdrawn when it returns.
         double steps = _overdue.Length / ledger.SamplesPerStep;
         bool hearsPeers = BestPeer(ledger).Missing < long.MaxValue;
-        if (steps > Staleness.FewSteps && hearsPeers)
+        if (steps > Reconciler.FewSteps && hearsPeers)
             context.Log.Visible.Sometimes("repeats")?.RepeatsLostSteps(steps);
         _overdue.Clear();
     }

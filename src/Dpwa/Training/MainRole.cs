@@ -36,39 +36,39 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
     /// <summary>Whether this worker is the main process although a lower rank is only late or busy.</summary>
     public bool IsTemporary => IsMain && !AreLowerRanksLost(heartbeats.View);
 
-    /// <summary>Follows the record. Call it in each step.</summary>
-    public void Update(MembershipSnapshot record)
+    /// <summary>Follows the membership table. Call it in each step.</summary>
+    public void Update(MembershipSnapshot members)
     {
         _hasHeardAllAt ??= context.Now + 3 * context.Options.Timeout;
         bool stoodIn = _standsIn;
         if (HasTracker)
-            WaitForLowerRanks(record);
+            WaitForLowerRanks(members);
         else
-            _standsIn = record is { IsMain: true, IsFirstTrainer: false };
+            _standsIn = members is { IsMain: true, IsFirstTrainer: false };
         if (_standsIn && !stoodIn)
             context.Log.Visible.Sometimes("main")?.StandsInAsMain();
     }
 
     /// <summary>Each step of a lower rank starts the wait again, however slow it is. This worker's own pauses do not.</summary>
-    private void WaitForLowerRanks(MembershipSnapshot record)
+    private void WaitForLowerRanks(MembershipSnapshot members)
     {
         long steps = 0;
-        foreach (WorkerEntry peer in record.Live)
+        foreach (WorkerEntry peer in members.Live)
         {
-            if (peer.Precedes(record.Self))
+            if (peer.Precedes(members.Self))
                 steps += peer.Steps;
         }
 
         bool haveStepped = steps > _stepsOfLowerRanks;
         _stepsOfLowerRanks = steps;
-        if (haveStepped || AreLowerRanksLost(record))
+        if (haveStepped || AreLowerRanksLost(members))
         {
             _candidateSince = null;
             _standsIn = false;
             return;
         }
 
-        if (_standsIn || !record.IsMain)
+        if (_standsIn || !members.IsMain)
             return;
         _candidateSince ??= context.Now;
         TimeSpan waited = context.Now - _candidateSince.Value;
@@ -79,32 +79,32 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
     }
 
     /// <summary>Returns true if no lower rank is alive or still expected, so that this worker has the role for good.</summary>
-    private bool AreLowerRanksLost(MembershipSnapshot record)
+    private bool AreLowerRanksLost(MembershipSnapshot members)
     {
-        foreach (WorkerEntry peer in record.Live)
+        foreach (WorkerEntry peer in members.Live)
         {
-            if (peer.Precedes(record.Self))
+            if (peer.Precedes(members.Self))
                 return false;
         }
 
-        if (MayYetHearFromLowerRank(record))
+        if (MayYetHearFromLowerRank(members))
             return false;
 
         // Rank 0 opens the tracker whenever it starts. If it has not been in the run yet, it is late and not lost.
-        return record.Self.Rank == 0 || Array.Exists(record.Gone, static peer => peer is { Rank: 0, IsHeardOf: true });
+        return members.Self.Rank == 0 || Array.Exists(members.Gone, static peer => peer is { Rank: 0, IsHeardOf: true });
     }
 
     /// <summary>
     /// A worker that has just joined knows its peers only from the run's description, which does not say who is alive.
     /// They look gone until their first heartbeats arrive.
     /// </summary>
-    private bool MayYetHearFromLowerRank(MembershipSnapshot record)
+    private bool MayYetHearFromLowerRank(MembershipSnapshot members)
     {
-        if (record.Gone is [] || context.Now >= _hasHeardAllAt || !context.Peers.HasMetAny)
+        if (members.Gone is [] || context.Now >= _hasHeardAllAt || !context.Peers.HasMetAny)
             return false;
-        foreach (WorkerEntry peer in record.Gone)
+        foreach (WorkerEntry peer in members.Gone)
         {
-            if (peer.Status == MemberStatus.Absent && peer.Precedes(record.Self))
+            if (peer.Status == MemberStatus.Absent && peer.Precedes(members.Self))
                 return true;
         }
 

@@ -13,11 +13,11 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
     /// <summary>The last entries of the suspect peers; null for one that has not been reported.</summary>
     private readonly Dictionary<ulong, WorkerEntry?> _away = [];
 
-    /// <summary>Reports what has changed since the last record.</summary>
-    public void Check(MembershipSnapshot record)
+    /// <summary>Reports what has changed since the last membership table.</summary>
+    public void Check(MembershipSnapshot members)
     {
         bool hearsAnybody = false;
-        foreach (WorkerEntry peer in record.Live)
+        foreach (WorkerEntry peer in members.Live)
         {
             hearsAnybody |= peer.Status == MemberStatus.Alive && !heartbeats.Liveness.MayBeInOutage(peer.Id);
             _away.Remove(peer.Id, out WorkerEntry? before);
@@ -27,8 +27,8 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
 
         // A worker that hears nobody is probably the one that is cut off, so it blames no peer. With only two
         // workers, neither can tell which side has failed, and each names the other.
-        bool namesPeers = hearsAnybody || record.Peers.Length == 1;
-        foreach (WorkerEntry peer in record.Gone)
+        bool namesPeers = hearsAnybody || members.Peers.Length == 1;
+        foreach (WorkerEntry peer in members.Gone)
         {
             if (peer.Status != MemberStatus.Suspect)
                 continue;
@@ -47,7 +47,7 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
     /// <summary>The side with less work gives that up, so the steps that the peer has taken meanwhile are an upper bound.</summary>
     private string CostOf(long steps)
     {
-        if (steps < Staleness.FewSteps)
+        if (steps < Reconciler.FewSteps)
             return "It has hardly trained meanwhile.";
         string fate = DiscardedSteps.FateIn(hasPlan: heartbeats.Header.Terms.Data != DataKind.None);
         return Invariant($"Up to {steps:N0} steps that were taken apart are {fate}.");

@@ -53,7 +53,7 @@ internal sealed class ProgressTracker(
     public RunMetrics Metrics { get; private set; }
 
     /// <summary>Whether the run has advanced by more than a few global steps since this worker began its last one.</summary>
-    public bool HasPaused => Metrics.Step > _beforeLastStep.Step + Staleness.FewSteps;
+    public bool HasPaused => Metrics.Step > _beforeLastStep.Step + Reconciler.FewSteps;
 
     /// <summary>The mean loss of the last steps of all workers; null if it is not known.</summary>
     public double? RecentLoss => double.IsFinite(_recentLoss) ? _recentLoss : null;
@@ -109,8 +109,8 @@ internal sealed class ProgressTracker(
     /// <summary>With per-worker data sets, the progress is that of the slowest worker that is still training.</summary>
     private void FollowSlowestWorker()
     {
-        MembershipSnapshot record = heartbeats.ViewWithCounts();
-        WorkerEntry self = record.Self;
+        MembershipSnapshot members = heartbeats.ViewWithCounts();
+        WorkerEntry self = members.Self;
         double own = shard.Rank < _ledger.Plan.WorldSize ? ProgressInLedger(shard.Rank) : ReportedProgress(self);
 
         // If some of this worker's steps were lost, its count of samples overstates its progress to the peers.
@@ -119,7 +119,7 @@ internal sealed class ProgressTracker(
             heartbeats.Publish(entry => entry with { DiscardedSamples = discarded });
 
         // Also use the count that a peer reports, so that the loop ends even if no exchange with it succeeds.
-        double coverage = record.Live.Where(peer => peer.Stage == RunStage.Training)
+        double coverage = members.Live.Where(peer => peer.Stage == RunStage.Training)
             .Select(peer => Math.Max(ProgressInLedger(peer.Rank), ReportedProgress(peer)))
             .Append(own)
             .Min();

@@ -160,7 +160,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
 
     private void Remember(PeerRecord peer, in RunHeader theirs)
     {
-        bool isAhead = theirs.Step >= (ulong)history.Step + LateJoin.MinLead;
+        bool isAhead = theirs.Step >= (ulong)history.Step + RunAdmission.MinLead;
         lock (_lock)
         {
             // Only the lead at the first meeting counts, because the peer trains on while this worker enters.

@@ -13,8 +13,8 @@ namespace Dpwa.Training;
 /// a relay or the <see cref="EndMarkers"/> can tell. The training thread calls <see cref="Check"/> in each step.
 /// </remarks>
 /// <param name="context">This worker.</param>
-/// <param name="heartbeats">The record.</param>
-/// <param name="data">Compares the hashes in the record.</param>
+/// <param name="heartbeats">The membership table.</param>
+/// <param name="data">Compares the hashes in the membership table.</param>
 /// <param name="role">Follows the membership table too.</param>
 /// <param name="store">The store for the markers of runs that have ended, or null.</param>
 /// <param name="mayHaveEnded">false for a later run of this process, which cannot have ended before the process started.</param>
@@ -38,10 +38,10 @@ internal sealed class RunWatch(
     {
         get
         {
-            MembershipSnapshot record = heartbeats.View;
-            if (record.Self is not { Accepted: 0, Stage: not RunStage.Left })
+            MembershipSnapshot members = heartbeats.View;
+            if (members.Self is not { Accepted: 0, Stage: not RunStage.Left })
                 return false;
-            return record.Stop is not null || HasCompleteModel(record) || EndedBy is not null;
+            return members.Stop is not null || HasCompleteModel(members) || EndedBy is not null;
         }
     }
 
@@ -91,52 +91,52 @@ internal sealed class RunWatch(
         FoundNobody(saver);
     }
 
-    /// <summary>Reports what has changed in the record since the last step.</summary>
+    /// <summary>Reports what has changed in the membership table since the last step.</summary>
     public void Check()
     {
         data.Publish();
-        MembershipSnapshot record = heartbeats.View;
-        role.Update(record);
-        if (ReferenceEquals(record, _checked))
+        MembershipSnapshot members = heartbeats.View;
+        role.Update(members);
+        if (ReferenceEquals(members, _checked))
             return;
-        if (record.Stop is { } stop && _checked?.Stop is null && stop.Worker != context.Name)
+        if (members.Stop is { } stop && _checked?.Stop is null && stop.Worker != context.Name)
             context.Log.Visible.RunWasStopped(stop.Worker, stop.Reason);
-        _outages.Check(record);
-        _checked = record;
-        data.Compare(record);
-        CheckWhetherAlone(record);
+        _outages.Check(members);
+        _checked = members;
+        data.Compare(members);
+        CheckWhetherAlone(members);
     }
 
     /// <inheritdoc cref="EndMarkers.Write"/>
     public void MarkEnded(IEnumerable<string> absent, string saver) => _markers.Write(absent, heartbeats.Id.Value, saver);
 
     /// <summary>Leaves the marker of a suspended run.</summary>
-    public void MarkSuspended(string saver) => _markers.WriteSuspension(heartbeats.Id.Value, saver);
+    public void MarkSuspended(string saver) => _markers.WriteSuspension(heartbeats.Id, saver);
 
     /// <summary>Removes the marker of a suspended run, because this process trains again.</summary>
     public void UnmarkSuspended() => _markers.DeleteSuspension();
 
-    private void CheckWhetherAlone(MembershipSnapshot record)
+    private void CheckWhetherAlone(MembershipSnapshot members)
     {
-        if (_isAlone && record.AnyIs(MemberStatus.Alive))
+        if (_isAlone && members.AnyIs(MemberStatus.Alive))
         {
             _isAlone = false;
             _warnsAt = null;
             context.Log.Visible.Sometimes("not alone")?.NoLongerAlone();
         }
 
-        if (record.Live.Length > 0 || IsEnding)
+        if (members.Live.Length > 0 || IsEnding)
             return;
 
         // Ignore peers that shut down cleanly: they have been logged, and would have announced any final model.
-        bool hasLostPeers = Array.Exists(record.Gone, static peer => peer.HasFailed);
+        bool hasLostPeers = Array.Exists(members.Gone, static peer => peer.HasFailed);
         if (hasLostPeers || _isAlone)
             FoundNobody(_markers.Take(context.Name, heartbeats.Id.Value) ?? _markers.SaverOfSuspended(heartbeats.Id.Value));
     }
 
-    private static bool HasCompleteModel(MembershipSnapshot record) =>
-        record.Saved is { Model.IsComplete: true }
-        || Array.Exists(record.Live, static peer => peer.Announced is { Id.IsComplete: true });
+    private static bool HasCompleteModel(MembershipSnapshot members) =>
+        members.Saved is { Model.IsComplete: true }
+        || Array.Exists(members.Live, static peer => peer.Announced is { Id.IsComplete: true });
 
     /// <summary>Tells the user why this worker is alone: its run has ended if a saver is known, or else it trains on.</summary>
     private void FoundNobody(string? saver)

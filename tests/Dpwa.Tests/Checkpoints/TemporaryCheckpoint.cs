@@ -1,5 +1,4 @@
 using Dpwa.Checkpoints;
-using Dpwa.Tests.Runs;
 using Dpwa.Tests.Shared;
 
 namespace Dpwa.Tests.Checkpoints;

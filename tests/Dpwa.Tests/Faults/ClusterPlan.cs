@@ -56,7 +56,7 @@ internal sealed class ClusterPlan
             Latency = Distribution.LogNormal(latency, 0.5),
             BytesPerSecond = HasSlowLink ? 8_000 : default(Distribution?),
 
-            // Groups that are apart from the start become lineages of their own, with different work.
+            // Groups that are apart from the start share no steps, and have different numbers of them.
             Partitions = hasFaults && OneIn(isFirstFast ? 2 : 4)
                 ? [new(0, isFirstFast ? 0 : Random.Next(Workers - 1), OneIn(4) ? Seconds(0, 3) : default, Seconds(3, 7))]
                 : [],

@@ -39,7 +39,7 @@ internal static class OneWayMutants
         ["messages cross the isolation after a load"] = ("sparse", module =>
             EachResult(Method(module, typeof(PacketReceiver), "Decide"), nameof(LoadIsolation.KeepsApart), 0)),
         ["models with other initial weights are combined"] = ("sparse", module =>
-            Returns(Method(module, typeof(Staleness), nameof(Staleness.DecideOneWay)), (int)ExchangeAction.Average)),
+            Returns(Method(module, typeof(Reconciler), nameof(Reconciler.Decide)), (int)ExchangeAction.Average)),
         ["a stale worker never copies"] = ("sparse", module =>
             Returns(Method(module, typeof(AnchorDownload), nameof(AnchorDownload.Begin)), null)),
         ["a downloaded anchor does not replace the model"] = ("sparse", module =>

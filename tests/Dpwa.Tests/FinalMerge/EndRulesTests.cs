@@ -6,7 +6,7 @@ namespace Dpwa.Tests.FinalMerge;
 /// <summary>The transitions of the second of three workers. A peer is its stage, followed by the facts that are true of it.</summary>
 public class EndRulesTests
 {
-    private static readonly FinalModel Final = new(new(Nonce: 1, Progress: 1, Workers: 3, IsComplete: true), default, []);
+    private static readonly FinalModel Final = new(new(Nonce: 1, Amount: 1, Workers: 3, IsComplete: true), default, []);
 
     [Theory]
     [InlineData("Training", "LoopEnded", "Training", "Training", "Finished")]

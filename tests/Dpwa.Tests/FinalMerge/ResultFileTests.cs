@@ -1,6 +1,5 @@
 using Dpwa.FinalMerge;
 using Dpwa.Membership;
-using Dpwa.Tests.Runs;
 using Dpwa.Tests.Shared;
 
 namespace Dpwa.Tests.FinalMerge;

@@ -1,7 +1,6 @@
 using Dpwa.Execution;
 using Dpwa.FinalMerge;
 using Dpwa.Monitoring;
-using Dpwa.Tests.Runs;
 using Dpwa.Tests.Shared;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;

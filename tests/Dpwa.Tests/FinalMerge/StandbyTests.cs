@@ -2,7 +2,6 @@ using Dpwa.Checkpoints;
 using Dpwa.FinalMerge;
 using Dpwa.Hosting;
 using Dpwa.Monitoring;
-using Dpwa.Tests.Runs;
 using Dpwa.Tests.Shared;
 using static Dpwa.Tests.FinalMerge.SparseFleet;
 using Worker = Dpwa.Tests.FinalMerge.SparseFleet.Worker;

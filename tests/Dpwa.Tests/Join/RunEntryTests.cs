@@ -1,4 +1,3 @@
-using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Relays.Store;

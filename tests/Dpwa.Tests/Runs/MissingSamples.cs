@@ -18,8 +18,8 @@ internal sealed class MissingSamples
     /// <summary>The steps that a complete model may lack, because their packets may have been under way.</summary>
     private const int ToleratedSteps = 10;
 
-    /// <summary>The factor by which the missing steps of a summary may be too low. It assumes updates that are sent in ten steps.</summary>
-    private const int EstimateFactor = 10;
+    /// <summary>The factor by which the missing share of a summary may be too low.</summary>
+    private const int EstimateFactor = 2;
 
     private readonly SimulatedRun _run;
     private readonly Save _save;
@@ -67,8 +67,9 @@ internal sealed class MissingSamples
         int residuals = _run.Disruptions.Sum(fault => fault.Workers) + _run.Workers.Count(IsLeftOut);
         if (all.Length > residuals * UnsentSteps * _run.Scenario.ExchangeEvery * batch + allowed + discarded)
             yield return $"{residuals} lost residuals cannot hold {Describe(all)}";
-        if (all.Length > EstimateFactor * admitted + allowed)
-            yield return $"the summary admits {admitted} samples, but the weights lack {Describe(all)}";
+        double estimated = _save.Summary.MissingShare * _counted;
+        if (all.Length > EstimateFactor * estimated + allowed)
+            yield return $"the summary admits {estimated:0} samples, but the weights lack {Describe(all)}";
 
         // A mean of N models has 1 / N of each update, and an unsent update fades.
         float[] marks = _save.Weights[SimulatedWorker.FirstSample..];

@@ -1,6 +1,5 @@
 using Dpwa.Monitoring;
 using Dpwa.Progress;
-using Dpwa.Reconciliation;
 
 namespace Dpwa.Tests.Runs;
 
@@ -69,27 +68,6 @@ public class OutageTests
         Assert.Equal(0, run.SaveInFile.Summary.MissingShare);
     }
 
-    [Theory]
-    [InlineData(0)]
-    [InlineData(8)]
-    public void One_of_two_groups_copies_and_clearly_more_work_wins(uint delay)
-    {
-        const uint first = 400;
-        for (uint second = 100; second < 800; second++)
-        {
-            ExchangeAction ofFirst = Reunion.DecideOneWay(Apart(0, first), Apart(1, second - delay), ignoredPackets: 0);
-            ExchangeAction ofSecond = Reunion.DecideOneWay(Apart(1, second), Apart(0, first - delay), ignoredPackets: 0);
-            ExchangeAction later = Reunion.DecideOneWay(Apart(1, second), Apart(0, first - delay), ignoredPackets: 20);
-
-            Assert.Contains(ExchangeAction.KeepOwn, new[] { ofFirst, ofSecond });
-            Assert.Contains(ExchangeAction.Adopt, new[] { ofFirst, later });
-            if (second <= first)
-                Assert.Equal(ExchangeAction.KeepOwn, ofFirst);
-            if (second > 1.125 * first)
-                Assert.Equal(ExchangeAction.KeepOwn, later);
-        }
-    }
-
     [Fact]
     public void A_longer_plan_keeps_the_gaps_of_a_checkpoint()
     {
@@ -119,13 +97,6 @@ public class OutageTests
 
         Assert.Equal([160, 164, 409_664, 409_668, 800_000], prefetched.Select(batch => batch.Samples.Single().First));
         Assert.Equal([160, 160, 409_664, 409_664, 800_000], prefetched.Select(batch => selector.FirstUnread(trained, batch)));
-    }
-
-    private static Ledger Apart(int rank, uint steps)
-    {
-        var ledger = new Ledger();
-        ledger.Received[rank] = ledger.Steps[rank] = steps;
-        return ledger;
     }
 
     private static SimulatedRun Completed(RunScenario scenario)

@@ -136,6 +136,8 @@ internal static class RunChecker
         double twice = (double)run.Workers.Sum(worker => worker.Samples) / run.Total - 1;
         if (twice > scenario.MaxReadTwice)
             yield return $"{twice:P0} of the samples were read twice";
+        if (!scenario.HasFaults && !scenario.HasOwnData && !scenario.HasSlowSaver && RepeatedSteps(run) > MaxRepeatedSteps(run))
+            yield return $"without a fault, the workers have repeated {RepeatedSteps(run):0} steps each";
         if (scenario.CopiesOnce && run.Workers.Any(CopiesAgain))
             yield return "a worker has begun another copy after its first";
         if (run.Workers.Max(worker => worker.Setback) is var setback && setback > scenario.MaxSetback)
@@ -143,5 +145,23 @@ internal static class RunChecker
         double[] jumps = [.. run.Workers[0].Jumps.Order()];
         if (jumps.Length > 0 && (jumps[0] < 0 || jumps[jumps.Length * 99 / 100] > scenario.MaxJump))
             yield return $"the schedule moves by {jumps[0]} to {jumps[jumps.Length * 99 / 100]} in a step";
+    }
+
+    /// <summary>Returns the time in which the workers have read samples again, in steps of the fastest.</summary>
+    private static double RepeatedSteps(SimulatedRun run) =>
+        (run.Workers.Sum(worker => worker.Samples) - run.SaveInFile.Summary.SamplesRead)
+        / run.Workers.Sum(worker => worker.Batch * worker.Speed);
+
+    /// <summary>
+    /// Returns the limit that docs/concepts/run.md states. The workers read on until one model has all samples. With sparse gossip, a
+    /// packet tells them that within a few exchanges. With AD-PSGD, the ledger travels only with whole models, from peer to peer.
+    /// </summary>
+    private static double MaxRepeatedSteps(SimulatedRun run)
+    {
+        RunScenario scenario = run.Scenario;
+        int delay = scenario.ExchangeEvery + scenario.Prefetch;
+        if (run.Method == "sparse")
+            return 30 + 6 * delay;
+        return 2 * Math.Min(run.Workers.Count, 8) * (10 + delay + scenario.TransferSteps);
     }
 }

@@ -22,7 +22,8 @@ internal static class RunMutants
         ["a state transfer keeps the loser's samples"] = ("everything", module =>
             Argument(Method(module, typeof(ReplicaHistory), "Combine"), "isReplaced", 0)),
         ["leaving ends the run"] = ("crash, leave", LeavingEndsTheRun),
-        ["stale weights count half"] = ("sleep", module => Returns(Method(module, typeof(Staleness), "IsStale"), 0)),
+        ["stale weights count half"] = ("sleep", module =>
+            Returns(Method(module, typeof(Reconciler), nameof(Reconciler.Decide)), (int)ExchangeAction.Average)),
         ["a copy has no grace"] = ("slow joiner", module =>
             Returns(Method(module, typeof(ModelHistory), "get_" + nameof(ModelHistory.Grace)), 0)),
         ["the schedule waits for exchanges"] = ("every 16", module => Returns(Method(module, typeof(SchedulePosition), "Remember"), null)),
@@ -39,7 +40,8 @@ internal static class RunMutants
         ["a packet brings its sender's whole ledger"] = ("relay down", module =>
             Returns(Method(module, typeof(ReplicaHistory), "get_" + nameof(ReplicaHistory.IsSparse)), 0)),
         ["nobody repeats lost samples"] = ("flapping link", module => Returns(Method(module, typeof(GapRepair), "Request"), null)),
-        ["every gap is worth a copy"] = ("flapping link", module => Returns(Method(module, typeof(CopyDecision), "IsWorthCopy"), 1)),
+        ["every gap is worth a copy"] = ("flapping link", module =>
+            Returns(Method(module, typeof(Reconciler), "HasFailedAgain"), 0)),
         ["the last saver wins"] = ("late saver", module => Returns(Method(module, typeof(ResultFile), "Write"), null)),
     };
 

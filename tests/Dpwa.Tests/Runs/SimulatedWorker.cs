@@ -32,6 +32,9 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     /// <summary>The samples of a step. Without a plan, each step counts as one.</summary>
     public int Batch => run.Scenario.HasPlan ? batch : 1;
 
+    /// <summary>The steps that the worker takes in a <see cref="SimulatedRun.StepTime"/>.</summary>
+    public double Speed => 1 / slowdown;
+
     /// <summary>The time of each step.</summary>
     public List<TimeSpan> StepTimes { get; } = [];
 

@@ -87,8 +87,8 @@ public class ConnectionTests
 
     /// <summary>Otherwise, a worker that was restarted would set the others back.</summary>
     [Theory]
-    [InlineData(50, true)]
-    [InlineData(60, false)]
+    [InlineData(40, true)]
+    [InlineData(50, false)]
     public void After_a_checkpoint_only_a_newer_model_is_copied(double clock, bool isOutdated)
     {
         using VirtualMesh mesh = Trained([1, 2, 3], steps: 110, Quiet);

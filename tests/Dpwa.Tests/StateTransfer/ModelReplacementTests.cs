@@ -1,3 +1,4 @@
+using Dpwa.Replication;
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Join;
 using Dpwa.Tests.Support;
@@ -180,6 +181,36 @@ public class ModelReplacementTests
         }
     }
 
+    /// <summary>The calls on spans never wait for a copy before the first step, so the first messages must cause one.</summary>
+    [Theory]
+    [InlineData("gosgd", 0)]
+    [InlineData("gosgd", 50)]
+    [InlineData("sparse", 0)]
+    [InlineData("ad-psgd", 0)]
+    [InlineData("dpwa", 0)]
+    public void A_worker_that_restarts_without_a_call_of_Bootstrap_does_not_set_the_others_back(string method, int stepsOfCheckpoint)
+    {
+        using var mesh = VirtualMesh.Start(4, GossipMethods.Options(method));
+        float[][] models = [[Trained], [Trained], [Trained], [Trained]];
+        CheckpointState? checkpoint = null;
+        for (int step = 1; step <= 300; step++)
+        {
+            mesh.Step(models);
+            if (step == stepsOfCheckpoint)
+                checkpoint = mesh.Workers[3].Worker.ExportState();
+        }
+
+        mesh.Workers[3].Dispose();
+        models[3] = [0];
+        mesh.Connect(3, isRestarted: true);
+        if (checkpoint is not null)
+            mesh.Workers[3].Worker.ImportState(checkpoint);
+        for (int step = 0; step < 60; step++)
+            mesh.Step(models);
+
+        Assert.All(models, model => Assert.Equal(Trained, model[0], 0.5));
+    }
+
     private static VirtualCluster Cluster(
         int workers,
         string method = "ad-psgd",
@@ -189,7 +220,7 @@ public class ModelReplacementTests
     private static void Resume(VirtualCluster cluster, int worker, double clock)
     {
         cluster.Model(worker).Values().Fill(Trained);
-        cluster[worker].Worker.History.Restore(new(clock, (long)clock), lineage: 0, ledger: null);
+        cluster[worker].Worker.History.Restore(new(clock, (long)clock), ledger: null);
     }
 
     private static void Train(VirtualCluster cluster, int[] workers, int steps)

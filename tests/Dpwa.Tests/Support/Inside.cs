@@ -6,7 +6,6 @@ using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Pull;
 using Dpwa.Policies;
 using Dpwa.Replication;
-using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Tests.Support;

@@ -43,7 +43,6 @@ internal readonly record struct WireMessage
     public byte Action { get; init; }
     public byte Notes { get; init; }
     public byte Loads { get; init; }
-    public ushort Lineage { get; init; }
     public InitialWeights InitialWeights { get; init; }
     public double Clock { get; init; }
     public float ContainedSteps { get; init; }
@@ -111,7 +110,6 @@ internal readonly record struct WireMessage
         {
             Notes = fields.Fixed<byte>(),
             Loads = fields.Fixed<byte>(),
-            Lineage = fields.Fixed<ushort>(),
             InitialWeights = fields.Fixed<InitialWeights>(),
             Clock = fields.Fixed<double>(),
             Step = fields.Fixed<ulong>(),
@@ -138,8 +136,7 @@ internal readonly record struct WireMessage
             : [.. Bytes(Run), .. Bytes(Terms), .. Bytes(Fingerprint), .. Bytes(Method), .. Bytes(Step), .. entry];
         byte[] model = !HasModel ? [] :
         [
-            Notes, Loads, .. Bytes(Lineage), .. Bytes(InitialWeights), .. Bytes(Clock), .. Bytes(Step), .. Bytes(ContainedSteps),
-            .. Bytes(Grace),
+            Notes, Loads, .. Bytes(InitialWeights), .. Bytes(Clock), .. Bytes(Step), .. Bytes(ContainedSteps), .. Bytes(Grace),
             .. Bytes(Sequence), .. Bytes(AgeMicroseconds), .. Bytes(Loss),
         ];
         byte[] content = [.. runHeader, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];

@@ -1,7 +1,7 @@
 using Dpwa.Execution;
-using Dpwa.Join;
 using Dpwa.Methods.Pairwise;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Policies;
 using Dpwa.Replication;
 using Dpwa.Tensors.Staging;
@@ -25,6 +25,7 @@ internal sealed class AdPsgdMethod : IMethod
     private readonly DecisionLog _decisions;
     private readonly StepResults _results;
     private readonly LocalSteps _steps;
+    private readonly SnapshotCatchUp _catchUp;
     private readonly LiveModel _live;
     private readonly Replica _replica;
     private readonly Action _beginExchange;
@@ -42,7 +43,7 @@ internal sealed class AdPsgdMethod : IMethod
 
     public AdPsgdMethod(
         WorkerContext context, Replica replica, LiveModel live, WorkerPolicies policies, DecisionLog decisions, StepResults results,
-        LocalSteps steps, ModelSwap swaps, StepExchange exchange)
+        LocalSteps steps, ModelSwap swaps, StepExchange exchange, SnapshotCatchUp catchUp)
     {
         _context = context;
         _replica = replica;
@@ -51,6 +52,7 @@ internal sealed class AdPsgdMethod : IMethod
         _decisions = decisions;
         _results = results;
         _steps = steps;
+        _catchUp = catchUp;
         Swaps = swaps;
         Exchange = exchange;
         _hasExchanged = () => !Exchange.IsUnderWay;
@@ -70,7 +72,7 @@ internal sealed class AdPsgdMethod : IMethod
 
     public StepExchange Exchange { get; }
 
-    public bool IsExchanging => Exchange.IsUnderWay || Swaps.IsAnswering;
+    public bool IsExchanging => Exchange.IsUnderWay || Swaps.IsAnswering || _catchUp.IsActive;
 
     private bool IsSyncDue => _replica.HasRemoteUpdates || _steps.ExchangesNext;
 
@@ -110,6 +112,8 @@ internal sealed class AdPsgdMethod : IMethod
     }
 
     public void TakeJoinedModel() => _live.Sync();
+
+    public void CatchUpFrom(PeerRecord source) => _catchUp.Begin(source);
 
     public void WeightsLoaded() => _replica.WeightsLoaded();
 

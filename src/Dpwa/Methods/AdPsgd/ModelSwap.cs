@@ -54,7 +54,7 @@ internal sealed class ModelSwap(
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
     public async ValueTask<Failure> ExchangeAsync(PeerRecord peer)
     {
-        if (times.HasJustSwappedWith(peer.Id) && comparison.Pace.Workers > 2)
+        if (times.HasJustSwappedWith(peer.Id) && comparison.Situation.LiveWorkers > 2)
             return OthersFirst;
         if (!_active.TryAsk(peer.Id))
             return AlreadyExchanging;
@@ -121,7 +121,7 @@ internal sealed class ModelSwap(
             }
 
             // Only one side decides whether a model is stale, because the two may count different numbers of live workers.
-            ExchangeAction action = comparison.Decide(own.Version, own.Ledger, offer.Model, ledger, swap: times.Fastest);
+            ExchangeAction action = comparison.Decide(own.Version, own.Ledger, offer.Model, ledger);
             TimeSpan began = context.Now;
             call.Answer(new Acceptance(action, info, own.Ledger));
             await SwapAsync(call, new(action), own, offer, began, isOwn: false).ConfigureAwait(false);
@@ -217,7 +217,7 @@ internal sealed class ModelSwap(
         TimeSpan step = call.Record?.Estimate.Step ?? policies.StepTime;
         if (step <= TimeSpan.Zero)
             return 0;
-        return comparison.Pace.Workers * ((context.Now - began) / step);
+        return comparison.Situation.LiveWorkers * ((context.Now - began) / step);
     }
 
     private ModelInfo Describe(Snapshot own, PeerRecord peer) =>

@@ -19,7 +19,7 @@ namespace Dpwa.Methods.OneWay;
 /// </remarks>
 internal sealed class AnchorDownload(
     WorkerContext context, Replica replica, ReplicaHistory history, ModelComparison comparison, ModelTransfer transfer,
-    DecisionLog decisions, StepResults results, RunEntry entry, MethodRunner runner, MissedStart start, bool isShared)
+    DecisionLog decisions, StepResults results, RunEntry entry, MethodRunner runner, bool isShared)
 {
     private static readonly Response<ModelInfo> Canceled = new(new Failure(FailureKind.Leaving, "the download was canceled"));
 
@@ -59,8 +59,6 @@ internal sealed class AnchorDownload(
     /// <summary>Whether the model is not finite and has no anchor to be restored from, so that any peer's is better.</summary>
     public bool IsModelLost { get; set; }
 
-    private double Slack => Staleness.SlackOf(comparison.Pace, context.Options);
-
     /// <summary>Returns true once after each download that has replaced the anchor.</summary>
     public bool TakeReplaced()
     {
@@ -77,12 +75,12 @@ internal sealed class AnchorDownload(
     {
         if (!IsActive)
             return null;
-        double slack = Slack;
+        Situation at = comparison.Situation;
         lock (_lock)
         {
             if (!IsActive)
                 return null;
-            if (!HasStartOfSource(theirs) || _ledger.StepsUnknownTo(ledger) > slack)
+            if (!HasStartOfSource(theirs) || Reconciler.IsStale(ledger, _ledger, at))
                 return default(Reception);
             Reception reception = runner.Receive(theirs.Sender, messages);
             if (reception is { IsMalformed: false, TimesUsual: 0 })
@@ -176,7 +174,7 @@ internal sealed class AnchorDownload(
         if (!isShared)
             return false;
         ModelInfo own = history.Info;
-        bool haveJustStarted = Math.Max(own.ContainedSteps, source.ContainedSteps) <= Slack;
+        bool haveJustStarted = Math.Max(own.ContainedSteps, source.ContainedSteps) <= Reconciler.StalenessBound(comparison.Situation);
         if (!haveJustStarted || !own.Version.InitialWeights.DifferFrom(source.Version.InitialWeights))
             return false;
 
@@ -233,14 +231,14 @@ internal sealed class AnchorDownload(
     /// </summary>
     private bool AcceptsHelper(ModelInfo helper, Ledger ledger)
     {
-        double slack = Slack;
+        Situation at = comparison.Situation;
         lock (_lock)
         {
             if (!HasStartOfSource(helper))
                 return false;
-            bool isAsComplete = ledger.MissingSamples <= _ledger.MissingSamples + _ledger.Tolerance
-                && ledger.ContainedSteps > _ledger.ContainedSteps - slack;
-            return isAsComplete && _ledger.StepsUnknownTo(ledger) <= slack;
+            bool hasMoreGaps = ledger.MissingSamples > _ledger.MissingSamples + _ledger.Tolerance;
+            bool isBehind = ModelProgress.Of(_ledger).LeadOver(ModelProgress.Of(ledger)) >= Reconciler.StalenessBound(at);
+            return !hasMoreGaps && !isBehind && !Reconciler.IsStale(ledger, _ledger, at);
         }
     }
 
@@ -266,14 +264,6 @@ internal sealed class AnchorDownload(
         }
     }
 
-    private bool IsAhead(Ledger copy)
-    {
-        Ledger own = history.SharedLedger(new());
-        if (copy.ContainedSteps > own.ContainedSteps)
-            return true;
-        return copy.StepsUnknownTo(own) > 0 && !Reunion.HasOvertaken(own, copy);
-    }
-
     private bool IsWorthAdopting(DownloadedModel model, DownloadRequest request)
     {
         ModelInfo own = history.Info;
@@ -281,7 +271,8 @@ internal sealed class AnchorDownload(
             return true;
 
         // The source may only have forwarded the packet that caused the download, and be as far behind as this worker.
-        return IsAhead(model.Ledger) || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
+        return Reconciler.AddsSteps(history.SharedLedger(new Ledger()), model.Ledger)
+            || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
     }
 
     /// <summary>Makes a downloaded model the anchor, unless it turns out not to be newer. The caller holds the lock.</summary>
@@ -304,7 +295,6 @@ internal sealed class AnchorDownload(
             return result;
         _hasReplaced = true;
         IsModelLost = false;
-        start.Reset();
         runner.Adopt();
         _current = null;
         _source = null;

@@ -1,6 +1,7 @@
 using Dpwa.Execution;
 using Dpwa.Peers;
 using Dpwa.Progress;
+using Dpwa.Reconciliation;
 using Dpwa.Replication;
 using Dpwa.Tensors;
 using Dpwa.Transport.Wire;
@@ -71,7 +72,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         lock (_lock)
         {
             _history = history;
-            history.IsSparse = true;
+            history.Method = MethodKind.Sparse;
             if (_target is not null)
                 history.MergeIntoShared(_contents);
             Release(static _ => true);

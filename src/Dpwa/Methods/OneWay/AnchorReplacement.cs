@@ -1,13 +1,7 @@
 using Dpwa.Execution;
-using Dpwa.FinalMerge;
-using Dpwa.Join;
 using Dpwa.Membership;
-using Dpwa.Monitoring;
 using Dpwa.Policies;
-using Dpwa.Reconciliation;
 using Dpwa.Replication;
-using Dpwa.Transport;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 
@@ -81,7 +75,7 @@ internal sealed class AnchorReplacement(
             return;
         replica.History.Synced(isReplaced: true);
         if (HasUnsent && replica.History.Step > PeerPresence.MaxOutageSteps)
-            copies.Copied();
+            copies.StepsOfLastCopy = replica.History.ContainedSteps;
         streams.ResetMissedShare();
         presence.AnchorCopied();
         LoseUnsent();

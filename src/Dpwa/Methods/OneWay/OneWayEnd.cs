@@ -1,12 +1,8 @@
 using Dpwa.Execution;
 using Dpwa.FinalMerge;
-using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
-using Dpwa.Reconciliation;
 using Dpwa.Replication;
-using Dpwa.Transport;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 

@@ -1,7 +1,7 @@
 using Dpwa.Execution;
 using Dpwa.FinalMerge;
-using Dpwa.Join;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Policies;
 using Dpwa.Reconciliation;
 using Dpwa.Replication;
@@ -53,7 +53,7 @@ internal sealed class OneWayHost(
     {
         get
         {
-            double onFastLink = Math.Max(Staleness.FewSteps, runner.StepsPerVisit) * context.Options.ExchangeEvery;
+            double onFastLink = Math.Max(Reconciler.FewSteps, runner.StepsPerVisit) * context.Options.ExchangeEvery;
             return (int)Math.Max(onFastLink, copies.StepsPerCopy / 6);
         }
     }
@@ -106,6 +106,8 @@ internal sealed class OneWayHost(
         replacement.TakeReplacement();
         staging.Update();
     }
+
+    public void CatchUpFrom(PeerRecord source) => download.Begin(source);
 
     public void WeightsLoaded() => replacement.MayBeLoaded = true;
 

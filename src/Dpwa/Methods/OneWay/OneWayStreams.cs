@@ -1,9 +1,4 @@
 using Dpwa.Execution;
-using Dpwa.FinalMerge;
-using Dpwa.Join;
-using Dpwa.Monitoring;
-using Dpwa.Reconciliation;
-using Dpwa.Replication;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 

@@ -1,12 +1,8 @@
 using Dpwa.Execution;
-using Dpwa.FinalMerge;
-using Dpwa.Join;
-using Dpwa.Monitoring;
 using Dpwa.Policies;
 using Dpwa.Reconciliation;
 using Dpwa.Replication;
 using Dpwa.Transport;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Methods.OneWay;
 
@@ -15,32 +11,26 @@ internal static class OneWayWiring
 {
     /// <param name="parts">The parts of the worker.</param>
     /// <param name="method">The method.</param>
-    /// <param name="sharesAnchor">
-    /// true if all workers have nearly the same anchor. The final merge then needs only their residuals, and a copy can come from several.
-    /// </param>
-    public static OneWayHost Create(MethodParts parts, OneWayMethod method, bool sharesAnchor)
+    /// <param name="kind">Its kind.</param>
+    public static OneWayHost Create(MethodParts parts, OneWayMethod method, MethodKind kind)
     {
+        // If all workers have nearly the same anchor, the final merge needs only their residuals, and a copy can come from several.
+        bool sharesAnchor = kind == MethodKind.Sparse;
         WorkerContext context = parts.Context;
         Replica replica = parts.Replica;
         ReplicaHistory history = parts.History;
         WorkerPolicies policies = parts.Policies;
         LiveModel live = parts.Live;
-        history.IsSparse = sharesAnchor;
+        history.Method = kind;
 
         var publisher = new Publisher(context, history, policies, live, parts.Contacts);
         var runner = new MethodRunner(context, replica, policies, publisher, method, sharesAnchor);
         var staging = new BlockStaging(context, policies, live, runner);
         var presence = new PeerPresence(context, history, runner, sharesAnchor);
-        var start = new MissedStart(context, policies);
-        var copies = new CopyDecision(context, history, policies, parts.Comparison, parts.PlannedSteps, start, sharesAnchor);
+        var copies = new CopyDecision(context, history, parts.Comparison);
         var download = new AnchorDownload(
-            context, replica, history, parts.Comparison, parts.Transfer, parts.Decisions, parts.Results, parts.Entry, runner, start,
-            sharesAnchor);
-        var receiver = new PacketReceiver(
-            context, history, policies, parts.Decisions, parts.Results, runner, download, copies, start, presence)
-        {
-            RequiresCommonModel = method.RequiresCommonModel,
-        };
+            context, replica, history, parts.Comparison, parts.Transfer, parts.Decisions, parts.Results, parts.Entry, runner, sharesAnchor);
+        var receiver = new PacketReceiver(context, history, policies, parts.Decisions, parts.Results, runner, download, copies, presence);
 
         var owner = new StreamOwner(method.Name, receiver.Receive, Opened: receiver.StreamOpened, parts.Contacts);
         var streams = new OneWayStreams(context, runner, presence, () => parts.CreateStreams(owner), sharesAnchor);

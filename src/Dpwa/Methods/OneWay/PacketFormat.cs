@@ -27,7 +27,6 @@ internal static class PacketFormat
             | (status.HasJumped ? JumpedBit : 0) | (status.IsFirstPacket ? FirstPacketBit : 0);
         writer.Number(bits);
         writer.Fixed(status.Version.Loads);
-        writer.Fixed(status.Version.Lineage);
         writer.Fixed(status.Version.InitialWeights);
         writer.Fixed((float)status.Clock);
         writer.Fixed((float)status.Loss);
@@ -49,7 +48,6 @@ internal static class PacketFormat
             {
                 IsFromFirst = (bits & FromFirstBit) != 0,
                 Loads = reader.Fixed<byte>(),
-                Lineage = reader.Fixed<ushort>(),
                 InitialWeights = reader.Fixed<InitialWeights>(),
                 Clock = reader.Fixed<float>(),
             },

@@ -15,12 +15,9 @@ namespace Dpwa.Methods.OneWay;
 /// </summary>
 internal sealed class PacketReceiver(
     WorkerContext context, ReplicaHistory history, WorkerPolicies policies, DecisionLog decisions, StepResults results,
-    MethodRunner runner, AnchorDownload download, CopyDecision copies, MissedStart start, PeerPresence presence)
+    MethodRunner runner, AnchorDownload download, CopyDecision copies, PeerPresence presence)
 {
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
-
-    /// <inheritdoc cref="OneWayMethod.RequiresCommonModel"/>
-    public required bool RequiresCommonModel { get; init; }
 
     /// <summary>The links to the peers; null if this worker no longer trains.</summary>
     private INeighbors? NeighborsInTraining => download.HasTrainingEnded ? null : runner.Neighbors;
@@ -77,8 +74,6 @@ internal sealed class PacketReceiver(
     {
         if (!runner.HasAnchor || LoadIsolation.KeepsApart(own, theirs))
             return ExchangeAction.KeepOwn;
-        if (!RequiresCommonModel)
-            return ExchangeAction.Average;
         return copies.Decide(own, theirs, ledger, NeighborsInTraining);
     }
 
@@ -97,14 +92,9 @@ internal sealed class PacketReceiver(
 
         // A diverging peer has all of its own updates, but its model must not count as the most complete one.
         if (reception.IsSuspect)
-        {
             history.Peers.Remove(theirs.Sender);
-            start.Distrust(theirs);
-        }
         else if (reception.IsApplied)
-        {
             history.Peers.Set(theirs.Sender, ledger, history.Step);
-        }
 
         // A diverging peer has outliers only in some packets, and stays reported as rejected in between.
         if (reception.TimesUsual > 0 || (reception.IsApplied && !reception.IsSuspect))

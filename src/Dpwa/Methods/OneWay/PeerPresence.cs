@@ -36,7 +36,7 @@ internal sealed class PeerPresence(WorkerContext context, ReplicaHistory history
     public bool IsAnchorPrivate { get; private set; }
 
     /// <summary>Whether so many of the recent steps had no peers that the anchor may differ from theirs.</summary>
-    public bool WasAlone => _stepsAlone >= Math.Min(Staleness.FewSteps, history.Step / 2);
+    public bool WasAlone => _stepsAlone >= Math.Min(Reconciler.FewSteps, history.Step / 2);
 
     /// <summary>Lets a shared anchor wait for <see cref="MaxOutageSteps"/> from now on, if no peer is connected.</summary>
     public void ExpectPeers()
@@ -111,14 +111,14 @@ internal sealed class PeerPresence(WorkerContext context, ReplicaHistory history
 
         // A peer that comes later may copy the anchor, which must then have this worker's progress.
         if (runner.Workers == 1)
-            return history.Step < Staleness.FewSteps;
+            return history.Step < Reconciler.FewSteps;
 
         // A peer that is still joining has its streams, but drops all packets.
         if (_stepsSinceFirstPacket == 0)
             return true;
 
         // Only a direct stream is known to be open, so routes through another worker get a few steps.
-        return !ReachesAllDirectly(neighbors) && _stepsSinceFirstPacket < Staleness.FewSteps;
+        return !ReachesAllDirectly(neighbors) && _stepsSinceFirstPacket < Reconciler.FewSteps;
     }
 
     private bool ReachesAllDirectly(INeighbors? neighbors)

@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Execution;
-using Dpwa.Join;
 using Dpwa.Methods.Pairwise;
 using Dpwa.Peers;
 using Dpwa.Policies;
@@ -136,8 +135,7 @@ internal sealed class PullMethod : IMethod, IExchange
             return _results.Rejection(theirs, $"the parameters of {result.Peer} are not averaged: {unusable}");
 
         ModelInfo own = _replica.History.Info;
-        ExchangeAction action =
-            _comparison.Decide(own.Version, _replica.History.LiveLedger(_own), theirs, _client.Ledger, allowsLag: true);
+        ExchangeAction action = _comparison.Decide(own.Version, _replica.History.LiveLedger(_own), theirs, _client.Ledger);
         ExchangePlan plan = action == ExchangeAction.Average ? new(ExchangeAction.Mix) { Factor = a } : new(action);
         _replica.History.Pulled(plan, theirs, _client.Ledger);
         _decisions.Met(plan.Action, own, theirs, DiscardedSteps.Of(_own, _client.Ledger));

@@ -25,7 +25,7 @@ internal sealed class ModelCopy
     {
         RequireMemory(MemoryFactor * manifest.Layout.PayloadLength);
         Manifest = manifest;
-        History = new(context.Incarnation, counter: 0);
+        History = new(counter: 0);
         Replica = new(new(manifest.Layout), History, new(context.Options, manifest.Layout), () => context.Now);
         Server = new(context, Replica, History, new(History));
         using IncomingPayload memory = Replica.TryRent()!;

@@ -2,6 +2,7 @@ using Dpwa.Membership;
 using Dpwa.Methods;
 using Dpwa.Methods.OneWay;
 using Dpwa.Monitoring;
+using Dpwa.Reconciliation;
 using Dpwa.StateTransfer;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
@@ -26,9 +27,6 @@ namespace Dpwa.Relays.Store;
 /// <param name="interval">The time between two saves, and the least time between two downloads.</param>
 internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, KeptFile file, TimeSpan interval) : IModelStore
 {
-    /// <summary>A worker whose model has less than this share of the copy's work is far behind.</summary>
-    private const double MinShareOfWork = 0.9;
-
     /// <summary>The memory for the broadcasts that arrive during a download, in addition to an eighth of the model's size.</summary>
     private const int BaseHeldBytes = 32 << 20;
 
@@ -200,7 +198,7 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
     {
         // A worker that has not continued from this copy must not set it back. The margin allows for an offer that is a moment old.
         ModelOffer contained = Held with { ContainedSteps = _copy?.History.ContainedSteps ?? 0 };
-        bool isFarBehind = offer.Run == Held.Run && offer.ContainedSteps < MinShareOfWork * contained.ContainedSteps;
+        bool isFarBehind = offer.Run == Held.Run && Reconciler.IsClearlyAhead(contained.Progress, offer.Progress);
         if (isFarBehind && !offer.Final.IsComplete)
             return false;
         if (offer.IsMerged || Held == NoModel)

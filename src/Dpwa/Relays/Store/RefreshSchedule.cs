@@ -47,7 +47,7 @@ internal sealed class RefreshSchedule(TimeSpan minPause)
     /// numbers, so only the progress shows that the copy is falling behind.
     /// </remarks>
     public bool KeepsUp(in ModelOffer held, in ModelOffer offered, TimeSpan now) =>
-        now < _changedAt + Pause && offered.ContainedSteps <= held.ContainedSteps + MaxLag;
+        now < _changedAt + Pause && offered.Progress.LeadOver(held.Progress) <= MaxLag;
 
     /// <summary>Returns true if a copy that broadcasts do not keep up to date may be replaced.</summary>
     public bool IsDue(TimeSpan now) => now >= _downloadedAt + Pause;

@@ -23,9 +23,9 @@ internal sealed class RunStateTarget : FuzzTarget
 
     public override IReadOnlyList<byte[]> Words { get; } = [.. Texts("\u0002w1", "\u0002w2"), .. RecordTarget.Numbers];
 
-    /// <summary>The lineage, the writer, a ledger, and a description.</summary>
+    /// <summary>The writer, a ledger, and a description.</summary>
     public override IEnumerable<byte[]> Seeds() => new LedgerTarget().Seeds()
-        .Select(ledger => (byte[])[5, 6, .. new byte[13], .. ledger, .. Described.Encode()]);
+        .Select(ledger => (byte[])[.. new byte[13], .. ledger, .. Described.Encode()]);
 
     public override bool Check(byte[] input)
     {

@@ -33,7 +33,8 @@ internal sealed class Session
 
     /// <summary>Whether the worker has exchanged.</summary>
     public bool HasExchanged =>
-        _worker.Worker.History.Version.Lineage != 0 || _worker.Worker.Endpoint.Peers.Statuses(_cluster.Now).Any(peer => peer.Exchanges > 0);
+        _worker.Worker.History.ContainedSteps > _worker.Worker.History.Step
+        || _worker.Worker.Endpoint.Peers.Statuses(_cluster.Now).Any(peer => peer.Exchanges > 0);
 
     /// <summary>Trains for some steps. Throws if the worker breaks a promise.</summary>
     public void Run()

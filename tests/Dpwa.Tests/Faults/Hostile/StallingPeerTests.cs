@@ -47,7 +47,7 @@ public class StallingPeerTests
                 await PauseBefore("answer", peer);
                 WireMessage acceptance = Frames.Reply(offer, MessageType.Acceptance, Liar);
                 peer.Send(
-                    Frames.Of(acceptance with { Clock = offer.Clock, Lineage = offer.Lineage, InitialWeights = offer.InitialWeights }));
+                    Frames.Of(acceptance with { Clock = offer.Clock, InitialWeights = offer.InitialWeights }));
                 await SwapSlowly(peer);
             }
         });
@@ -58,7 +58,7 @@ public class StallingPeerTests
             cluster.Attack(worker, times: Always, script: async peer =>
             {
                 ModelVersion same = Inside.StateOf(cluster.Workers[0])!.Newest!.Version;
-                await Ask(peer, offer with { Clock = same.Clock, Lineage = same.Lineage, InitialWeights = same.InitialWeights });
+                await Ask(peer, offer with { Clock = same.Clock, InitialWeights = same.InitialWeights });
                 await SwapSlowly(peer, extra: TimeSpan.FromSeconds(1));
             });
         }

@@ -139,7 +139,7 @@ public sealed class ModelStoreTests
         fleet.RunUntil(() => group[0].Dpwa.Progress > 0.3);
         Ledger missed = group[0].Dpwa.Worker.Parts.History.SharedLedger(new());
         missed.Received[1] -= 5;
-        group[0].Dpwa.Worker.Parts.History.Restore(group[0].Dpwa.Worker.ExportState(), lineage: 0, missed);
+        group[0].Dpwa.Worker.Parts.History.Restore(group[0].Dpwa.Worker.ExportState(), missed);
         fleet.RunUntil(() => group[0].Dpwa.Progress > 0.4);
 
         Array.ForEach(group, worker => worker.Exit = (Breaks: true, IsPreempted: true));

@@ -47,6 +47,18 @@ public sealed class SuspensionTests : IDisposable
         Assert.InRange(next.Sum(worker => worker.StepsTaken) / (2.0 * Steps), 0.95 - progress, 1.1 - progress);
     }
 
+    [Fact]
+    public void A_job_that_takes_no_models_is_refused_too()
+    {
+        using RelayedFleet fleet = NewFleet(Witness.HomeFolder);
+        Suspend(fleet, Witness.HomeFolder);
+
+        PollingWorker late = fleet.Start(1, options => options with { Bootstrap = BootstrapSource.None });
+        fleet.RunUntil(() => late.HasEnded);
+
+        Assert.Contains(Remedy, late.Error);
+    }
+
     [Theory]
     [InlineData(Witness.KeptModel, true)]
     [InlineData(Witness.ReportToRelay, false)]

@@ -37,7 +37,7 @@ internal static class GoldenFrames
     public static readonly ParameterLayout Layout = FrameBytes.Layout;
 
     private static readonly RunTerms Terms = new(DataKind.Divided, LengthUnit.Epochs, Samples: 50_000, Length: 2);
-    private static readonly FinalId Final = new(Nonce: 0x61626364, Progress: 0.5, Workers: 1, IsComplete: false);
+    private static readonly FinalId Final = new(Nonce: 0x61626364, Amount: 0.5, Workers: 1, IsComplete: false);
 
     private static readonly WireMessage Asking = new()
     {
@@ -119,7 +119,7 @@ internal static class GoldenFrames
         new("calls-request", Asking, new CallsRequest(TimeSpan.FromMilliseconds(2500), new(Run: 1, ContainedSteps: 5)),
             [0xC4, 0x13, 1, 5, 0, 0, 0]),
         new("calls", Answering, new Calls(Count: 2, EndedBy: 0, Saved: new(Run: 1, ContainedSteps: 4)),
-            [2, .. Bytes(0L), 1, 1, 4, 0, 0, 0]),
+            [2, .. Bytes(0L), 1, 1, 4, 0, 0, 0, 0]),
         new("greeting-request", Asking with { Receiver = 0, Fingerprint = 0 }, Greeting.Request),
         new("greeting", Answering, new Greeting("w2", Clock: 4), [2, .. "w2"u8, .. Bytes(4.0)]),
         new("main-state-request", Asking, new RawMessage(MessageType.MainStateRequest, Written), [0, 0, 4, .. Bytes(0.5), 3, 2, .. "{}"u8]),

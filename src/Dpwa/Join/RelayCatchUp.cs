@@ -1,0 +1,59 @@
+using Dpwa.Execution;
+using Dpwa.Membership;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Reconciliation;
+using Dpwa.Relays;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
+using Dpwa.Transport;
+
+namespace Dpwa.Join;
+
+/// <summary>Lets the relay's model replace that of a worker which trains, if no connected worker has one as good.</summary>
+/// <remarks>
+/// That happens when a worker returns from an outage after its peers have been lost. Any peer that is as far as the relay is a better
+/// source, and is found by the method's own exchanges.
+/// </remarks>
+internal sealed class RelayCatchUp(
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaHistory history, ModelComparison comparison,
+    WorkerPolicies policies, RunAdmission admission, RendezvousSessions relays)
+{
+    /// <summary>The time before which the relay is not asked again. A copy may be under way, or may have failed.</summary>
+    private TimeSpan _nextAttemptAt;
+
+    /// <summary>Starts a copy in the background if this worker's model is stale. The training thread calls it in each step.</summary>
+    /// <param name="method">The method, which copies the model.</param>
+    public void Check(ICatchUp method)
+    {
+        if (relays.BestModel is not { } kept || kept.Run != heartbeats.Id.Number || context.Now < _nextAttemptAt)
+            return;
+
+        // Weights that the program has just loaded are kept apart from the relay's, as from those of peers.
+        if (Reconciler.IsFarBehind(history.KnownSteps, kept.Progress, comparison.Situation) && !policies.StateIn(history.Step).IsIsolated)
+            Begin(method);
+    }
+
+    private void Begin(ICatchUp method)
+    {
+        if (context.Peers.Relay is not { Keeps: true, Record: var relay })
+            return;
+
+        _nextAttemptAt = context.Now + context.Deadline;
+        context.RunInBackground(async () =>
+        {
+            (_, Manifest? manifest) = await Manifest.FetchAsync(transport, relay).ConfigureAwait(false);
+            if (manifest is not null && admission.IsSameRun(manifest))
+                method.CatchUpFrom(relay);
+        });
+    }
+}
+
+/// <summary>The part of a method that replaces its model while the worker trains.</summary>
+internal interface ICatchUp
+{
+    /// <summary>Starts to copy a source's model in the background. Any thread may call it. The method <c>dpwa</c> does nothing.</summary>
+    void CatchUpFrom(PeerRecord source)
+    {
+    }
+}

@@ -1,0 +1,104 @@
+using Dpwa.Execution;
+using Dpwa.Membership;
+using Dpwa.Monitoring;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Join;
+
+/// <summary>Whether a worker may continue the run that a manifest describes.</summary>
+internal abstract record Compatibility
+{
+    /// <summary>The run is this worker's.</summary>
+    public sealed record Fits : Compatibility;
+
+    /// <summary>The run is not this worker's, and is no reason to give up either. The worker goes on as if it did not exist.</summary>
+    public sealed record Unrelated(string Why) : Compatibility;
+
+    /// <summary>The worker must not train.</summary>
+    public sealed record Refused(string Reason) : Compatibility;
+}
+
+/// <summary>The one check of a run whose model a worker would take, whether a peer or the relay has described it.</summary>
+internal sealed class RunAdmission(WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, RunEntry entry)
+{
+    /// <summary>The steps by which a run must be ahead for a worker to count as late. With fewer, they have started together.</summary>
+    public const int MinLead = 20;
+
+    /// <summary>Compares a run with this worker's training, model, plan and experiment. It changes nothing.</summary>
+    public Compatibility Check(Manifest run)
+    {
+        // A program can train several times, and the relay may keep an earlier or a later one of its runs.
+        if (heartbeats.Id.HasOtherNumberThan(run.Header.Run))
+            return new Compatibility.Unrelated("belongs to another training of the program");
+
+        // Live workers reject one that does not fit them, or give up themselves.
+        RefusalReason? conflict = heartbeats.Header.ConflictWith(run.Header);
+        if (!run.IsOrphaned && (conflict is not null || IsOfRival(run)))
+            return new Compatibility.Unrelated("belongs to another experiment");
+
+        if (conflict is not null)
+        {
+            string how =
+                conflict == RefusalReason.OtherModel ? "has another model" : heartbeats.Header.Terms.DifferenceOf(run.Header.Terms);
+            return new Compatibility.Refused($"the run that the relay keeps {how}. {ExperimentCheck.StartAnew}");
+        }
+
+        return entry.Experiment.RefusalBy(run) is { } refusal ? new Compatibility.Refused(refusal) : new Compatibility.Fits();
+    }
+
+    /// <summary>Like <see cref="Check"/>, and takes over the fingerprints of a run that fits.</summary>
+    public Compatibility Admit(Manifest run)
+    {
+        Compatibility verdict = Check(run);
+        if (verdict is Compatibility.Fits)
+            entry.Experiment.Accept(run.Run.Fingerprints, isLive: !run.IsOrphaned);
+        else if (heartbeats.Id.HasOtherNumberThan(run.Header.Run) && heartbeats.Id.Precedes(run.Header.Run))
+            context.Log.Visible.Once("later run")?.RelayKeepsLaterRun(run.Offer.Run);
+        return verdict;
+    }
+
+    /// <summary>Returns true if a run is the one in which this worker trains, and not one that a rollback has abandoned.</summary>
+    public bool IsSameRun(Manifest run) =>
+        !heartbeats.Id.HasOtherNumberThan(run.Header.Run)
+        && heartbeats.Header.ConflictWith(run.Header) is null
+        && !entry.Experiment.ConflictsWith(run)
+        && (entry.Rollback.Origin == 0 || entry.Rollback.Origin == run.Run.Origin);
+
+    /// <summary>Returns why the relay's model or this worker's checkpoint would undo a rollback; null if neither would.</summary>
+    public string? RollbackRefusal(Manifest run, in ModelInfo model, in Situation at)
+    {
+        double lead = ModelProgress.Of(model).LeadOver(ModelProgress.OfSteps(history.ContainedSteps));
+
+        // After a rollback, a program that loads the newest checkpoint finds one that the abandoned run has left.
+        if (-lead > Reconciler.StalenessBound(at) && entry.Rollback.IsForeignTo(run.Run.Origin))
+        {
+            return "the program has loaded a checkpoint of another run, which would replace this one's model. After a rollback, move the "
+                + "later checkpoints of the abandoned run away";
+        }
+
+        if (!entry.Rollback.IsUndoneBy(run.Run.Origin) || (lead <= 0 && !run.Offer.IsFinal))
+            return null;
+
+        (string loaded, string newer) = entry.Rollback.Choice!.Value;
+        return $"the program has loaded {loaded} although {newer} is newer, and the relay's model would undo that rollback. "
+            + $"{RollbackCheck.Remedy}. To continue this run, load its newest checkpoint";
+    }
+
+    /// <summary>Returns true if a run has the other experiment of a live peer, which may well be the one that has to give up.</summary>
+    private bool IsOfRival(Manifest run)
+    {
+        if (run.Offer.IsFinal || !entry.Experiment.ConflictsWithLivePeer(run))
+            return false;
+
+        // A rival that trains would have rejected this worker already, if it had the right to.
+        if (heartbeats.Experiments.HasMetTrainingRival)
+            return true;
+
+        // A rival that is far ahead before its first step continues the run, so a worker that would begin anew yields to it.
+        return entry.Experiment.HasCheckpoint || run.Offer.Progress.LeadOver(ModelProgress.OfSteps(history.ContainedSteps)) < MinLead;
+    }
+}

@@ -1,0 +1,53 @@
+using Dpwa.Execution;
+using Dpwa.Join;
+using Dpwa.Peers;
+using Dpwa.Policies;
+using Dpwa.Progress;
+using Dpwa.Reconciliation;
+using Dpwa.Replication;
+using Dpwa.StateTransfer;
+
+namespace Dpwa.Methods.AdPsgd;
+
+/// <summary>Replaces the shared state with the model of a source that cannot swap, while the worker trains.</summary>
+internal sealed class SnapshotCatchUp(
+    WorkerContext context, ReplicaHistory history, ModelTransfer transfer, DecisionLog decisions, StepResults results, RunEntry entry)
+{
+    private int _downloads;
+
+    /// <summary>Whether a copy is under way. It ends soon after the worker's last step.</summary>
+    public bool IsActive => Volatile.Read(ref _downloads) > 0;
+
+    /// <summary>Starts a copy, unless one is under way.</summary>
+    public void Begin(PeerRecord source)
+    {
+        if (Interlocked.CompareExchange(ref _downloads, 1, 0) == 0)
+            context.RunInBackground(() => RunAsync(source));
+    }
+
+    private async Task RunAsync(PeerRecord source)
+    {
+        try
+        {
+            TimeSpan began = context.Now;
+            byte loads = history.Version.Loads;
+            var request = new DownloadRequest(DownloadRequest.ToCatchUp, FetchPurpose.Copy) { IsWanted = () => !context.HasFinished };
+            using DownloadedModel model = await transfer.DownloadAsync(source, request).ConfigureAwait(false);
+            if (context.HasFinished || history.Version.Loads != loads)
+                return;
+
+            ModelInfo own = history.Info;
+            var discarded = DiscardedSteps.Of(history.LiveLedger(new Ledger()), model.Ledger);
+            if (transfer.Adopt(model) is not { IsSuccess: true, Value: var copied })
+                return;
+
+            results.Add(results.Of(copied, factor: 1, began, context.PayloadBytes));
+            decisions.Met(ExchangeAction.Adopt, own, copied, discarded);
+            entry.BeginFetch(source.Id);
+        }
+        finally
+        {
+            Volatile.Write(ref _downloads, 0);
+        }
+    }
+}

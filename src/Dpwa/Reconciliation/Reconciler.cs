@@ -1,0 +1,263 @@
+using Dpwa.Progress;
+
+namespace Dpwa.Reconciliation;
+
+/// <summary>Decides which of two models goes on: the mean of both, this worker's, or the peer's.</summary>
+/// <remarks>
+/// The model that is ahead wins, and the other is replaced if it lacks more of the winner's steps than is tolerated. All steps are
+/// counted over all workers. The functions are pure, and docs/concepts/decisions.md describes them in one table.
+/// </remarks>
+internal static class Reconciler
+{
+    /// <summary>A number of steps that is not worth a copy or a message. At the start, each worker may be this far ahead.</summary>
+    public const int FewSteps = 10;
+
+    /// <summary>The steps of each worker that a model may normally lack.</summary>
+    private const int NormalLag = 32;
+
+    /// <summary>The number of exchanges for which two workers may miss each other by chance.</summary>
+    private const int MissedExchanges = 4;
+
+    /// <summary>
+    /// A model has the weight 1/N in the mean. So each step that a copy would discard outweighs this many times N missed ones.
+    /// </summary>
+    private const int DiscardWeight = 2;
+
+    /// <summary>The gap, in multiples of the allowed lag, that is too large however many steps a copy would discard.</summary>
+    private const int LongOutage = 4;
+
+    /// <summary>The share of the steps taken apart within which two models that are seen with a delay count as equal.</summary>
+    private const double TieShare = 1.0 / 16;
+
+    /// <summary>
+    /// The share of the plan that a late worker may miss without a copy. The learning rate decays before it has caught up.
+    /// </summary>
+    private const double MaxMissedPlan = 0.1;
+
+    /// <summary>A pause that any process can have on a busy machine. With very short steps, it replaces the normal lag.</summary>
+    private static readonly TimeSpan Jitter = TimeSpan.FromMilliseconds(500);
+
+    /// <summary>Returns what this worker does: <c>Average</c>, <c>KeepOwn</c>, or <c>Adopt</c> the peer's model.</summary>
+    public static ExchangeAction Decide(in ModelHistory own, in ModelHistory peer, in Situation at)
+    {
+        if (at.Options.Bootstrap == BootstrapSource.None)
+            return ExchangeAction.Average;
+
+        bool keepsOwn = Outranks(own, peer, at);
+        (ModelHistory winner, ModelHistory loser) = keepsOwn ? (own, peer) : (peer, own);
+        if (MayBeAveraged(winner, loser, at) && GapOf(winner, loser, at) <= ToleranceFor(winner, loser, at))
+            return ExchangeAction.Average;
+        return keepsOwn ? ExchangeAction.KeepOwn : ExchangeAction.Adopt;
+    }
+
+    /// <summary>Returns the staleness bound: the steps of all workers that a model may lack although nothing has failed.</summary>
+    public static double StalenessBound(in Situation at)
+    {
+        double stepsOfJitter = at.StepTime > TimeSpan.Zero ? Jitter / at.StepTime : 0;
+
+        // A worker that never begins an exchange still answers those of its peers.
+        double stepsPerExchange = at.Options.ExchangeEvery * Math.Min(1 / at.Options.FetchProbability, NormalLag);
+        return WorkersIn(at) * (Math.Max(NormalLag, stepsOfJitter) + MissedExchanges * (stepsPerExchange - 1));
+    }
+
+    /// <summary>Returns true if a model lacks more of another's steps than the staleness bound; otherwise, false.</summary>
+    public static bool IsStale(Ledger model, Ledger other, in Situation at) => other.StepsUnknownTo(model) > StalenessBound(at);
+
+    /// <summary>Returns true if a worker that trains should copy the relay's model, with which it cannot average.</summary>
+    /// <param name="knownSteps">The steps that the worker has heard of. Those that it has only missed are no reason for a copy.</param>
+    /// <param name="relay">The relay's model.</param>
+    /// <param name="at">The situation.</param>
+    public static bool IsFarBehind(long knownSteps, ModelProgress relay, in Situation at) =>
+        at.Options.Bootstrap != BootstrapSource.None && relay.IsAheadOf(ModelProgress.OfSteps(knownSteps), margin: StalenessBound(at));
+
+    /// <summary>Returns the steps by which a peer may be ahead of a worker that joins, before that copies the peer's model.</summary>
+    /// <param name="own">The worker's model, which has steps if it comes from a checkpoint.</param>
+    /// <param name="peer">The peer's model.</param>
+    /// <param name="catchesUp">Whether the peers' packets will bring it most of what it lacks.</param>
+    /// <param name="plannedSteps">The steps of all workers in the plan; null if they are not known.</param>
+    /// <param name="at">The situation.</param>
+    public static double ToleranceAtJoin(in ModelInfo own, in ModelInfo peer, bool catchesUp, long? plannedSteps, in Situation at)
+    {
+        // The clock is the mean of the steps of those who have trained the model.
+        double lagAtStart = LagAtStart(workers: Math.Max(1, peer.ContainedSteps / Math.Max(1, peer.Clock)), at);
+        if (own.ContainedSteps == 0 && !catchesUp)
+            return lagAtStart;
+
+        double shareOfPlan = MaxMissedPlan * plannedSteps ?? double.PositiveInfinity;
+        return Math.Max(lagAtStart, Math.Min(WorkersIn(at) * NormalLag, shareOfPlan));
+    }
+
+    /// <summary>Returns true if a model has overtaken the copy that was to replace it, by more than a tie; otherwise, false.</summary>
+    public static bool HasOvertaken(Ledger own, Ledger copy) =>
+        ModelProgress.Of(own).IsAheadOf(ModelProgress.Of(copy), margin: 2 * TieShare * copy.StepsUnknownTo(own));
+
+    /// <summary>Returns true if a copy has steps that a model lacks, and has not been overtaken by it; otherwise, false.</summary>
+    public static bool AddsSteps(Ledger own, Ledger copy)
+    {
+        if (ModelProgress.Of(copy).IsAheadOf(ModelProgress.Of(own)))
+            return true;
+        return copy.StepsUnknownTo(own) > 0 && !HasOvertaken(own, copy);
+    }
+
+    /// <summary>Returns true if a model is ahead of one that was described a moment ago, by more than a tie; otherwise, false.</summary>
+    public static bool IsClearlyAhead(ModelProgress model, ModelProgress other) =>
+        model.IsAheadOf(other, margin: 2 * TieShare * other.Amount);
+
+    /// <summary>Returns true if a model is more than a number of its steps ahead of an announced final one; otherwise, false.</summary>
+    public static bool IsAheadOfFinal(Ledger own, ModelProgress final, double steps)
+    {
+        var progress = ModelProgress.AsFinal(own);
+        return progress.LeadOver(final) > progress.Amount * steps / Math.Max(1, own.ContainedSteps);
+    }
+
+    /// <summary>Returns true if two models have started from different weights, and the method or the options forbid that.</summary>
+    public static bool NeedSameStart(in ModelVersion one, in ModelVersion other, in Situation at)
+    {
+        bool isRequired = at.Occasion == Occasion.Packet
+            ? at.Method is MethodKind.Sparse or MethodKind.CommonModel
+            : at.Options.Bootstrap == BootstrapSource.First;
+        return isRequired && one.InitialWeights.DifferFrom(other.InitialWeights);
+    }
+
+    /// <summary>Returns true if this worker's model wins; otherwise, false. Near a tie, the preferred model does.</summary>
+    private static bool Outranks(in ModelHistory own, in ModelHistory peer, in Situation at)
+    {
+        if (HasOnlyOneMissedMessages(own, peer, at) && own.Progress.IsComplete == peer.Progress.IsComplete)
+            return peer.Version.IsIncomplete;
+
+        bool needsSameStart = NeedSameStart(own.Version, peer.Version, at);
+        bool isOwnPreferred = needsSameStart ? HasPreferredStart(own.Version, peer.Version) : HasLowestRank(own.Ledger, peer.Ledger);
+        (ModelHistory preferred, ModelHistory other) = isOwnPreferred ? (own, peer) : (peer, own);
+
+        // The margin depends only on the preferred model. So a delay can make both sides keep their models, but never both copy.
+        double margin = needsSameStart ? LagAtStart(WorkersIn(at), at) : 0;
+        if (at.Occasion == Occasion.Packet)
+            margin += TieShare * preferred.Ledger.StepsUnknownTo(other.Ledger);
+
+        // If both do keep theirs, the side that is not preferred yields a step for each packet that it has ignored.
+        if (!isOwnPreferred)
+            margin += Math.Min(at.IgnoredPackets, margin);
+
+        bool isPreferredBeaten = other.Progress.IsAheadOf(preferred.Progress, margin);
+        return isOwnPreferred != isPreferredBeaten;
+    }
+
+    /// <summary>Returns false if the loser must be replaced however few steps it lacks.</summary>
+    private static bool MayBeAveraged(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    {
+        if (NeedSameStart(winner.Version, loser.Version, at))
+            return false;
+        if (at.Occasion != Occasion.FinalMerge || loser.SendsResidual)
+            return true;
+
+        // Nothing repairs the final model, so it is not diluted with one that has lost packets.
+        if (at.Method == MethodKind.Sparse)
+            return !winner.Progress.IsComplete || loser.Progress.IsComplete;
+        return winner.Version.IsIncomplete || !loser.Version.IsIncomplete;
+    }
+
+    /// <summary>Returns the winner's steps that the loser lacks.</summary>
+    private static double GapOf(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    {
+        // During the training, lost packets do not count. Otherwise, a slow receiver would copy again and again.
+        double gap = winner.Ledger.StepsUnknownTo(loser.Ledger);
+        bool countsLostPackets = at.Occasion == Occasion.FinalMerge && !loser.SendsResidual;
+        return countsLostPackets ? Math.Max(gap, winner.Progress.LeadOver(loser.Progress)) : gap;
+    }
+
+    /// <summary>Returns the gap up to which the loser goes on: the normal lag, plus what a copy would cost.</summary>
+    private static double ToleranceFor(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    {
+        long discarded = loser.Ledger.StepsUnknownTo(winner.Ledger);
+        double lag = AllowedLag(winner.Ledger, loser.Ledger, at);
+
+        // With sparse gossip, the steps during a download are discarded too. The final merge has none.
+        bool isSparse = at.Method == MethodKind.Sparse;
+        double costOfDownload = isSparse && at.Occasion != Occasion.FinalMerge ? at.StepsPerTransfer : 0;
+        double costOfDiscard = Math.Min(DiscardWeight * WorkersIn(at) * discarded, MaxCostOfDiscard(winner, loser, at));
+        return lag + loser.Grace + costOfDownload + costOfDiscard;
+    }
+
+    private static double AllowedLag(Ledger winner, Ledger loser, in Situation at)
+    {
+        bool isFinalMerge = at.Occasion == Occasion.FinalMerge;
+        if (at.Method == MethodKind.Sparse)
+        {
+            // A plan has a worker's first steps repeated. Without one, a weight that has settled in them is never sent again.
+            bool losesFirstSteps = !isFinalMerge && !winner.Plan.Exists && KnowDifferentWorkers(winner, loser);
+            return losesFirstSteps ? FewSteps : StalenessBound(at);
+        }
+
+        // A restarted worker counts its steps from 0 again, so its own steps do not show that it has met the others.
+        bool haveMet = loser.Contributors > 1 && loser.StepsUnknownTo(winner) < loser.ContainedSteps;
+        if (!haveMet)
+            return LagAtStart(winner.Contributors, at);
+        return at.Method == MethodKind.AnyLag && !isFinalMerge ? double.PositiveInfinity : StalenessBound(at);
+    }
+
+    /// <summary>Returns how much the loser's own steps may add to the tolerance.</summary>
+    private static double MaxCostOfDiscard(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    {
+        // Nobody is left to repeat the samples, so the mean is better than either of two incomplete models.
+        bool isSparse = at.Method == MethodKind.Sparse;
+        bool hasOwnData = winner.Ledger.Plan.Terms.Data == DataKind.Own;
+        if (at.Occasion == Occasion.FinalMerge && !winner.Progress.IsComplete && (!isSparse || hasOwnData))
+            return double.PositiveInfinity;
+
+        // Swaps over a slow link bring so many steps at once that even healthy workers are far apart.
+        double untilLongOutage = (LongOutage - 1) * StalenessBound(at);
+        if (!isSparse)
+            return untilLongOutage + MissedExchanges * WorkersIn(at) * at.StepsPerTransfer;
+
+        // Sparse gossip loses those steps with or without a copy. But it protects loaded weights, and calms a flapping link.
+        return HasFailedAgain(winner, loser) || loser.Version.Loads != winner.Version.Loads ? untilLongOutage : 0;
+    }
+
+    /// <summary>Returns true if the loser's link has failed again since a copy, so that it will probably undo the next one too.</summary>
+    /// <remarks>If the winner lacks even the steps in that copy, this is still the same outage, after which groups meet in turn.</remarks>
+    private static bool HasFailedAgain(in ModelHistory winner, in ModelHistory loser)
+    {
+        long sinceCopy = loser.Ledger.ContainedSteps - loser.StepsOfLastCopy;
+        return loser.StepsOfLastCopy > 0 && loser.Ledger.StepsUnknownTo(winner.Ledger) <= sinceCopy + FewSteps;
+    }
+
+    /// <summary>Returns the steps of some workers that a model may lack if it has never met theirs.</summary>
+    private static double LagAtStart(double workers, in Situation at) =>
+        workers * (FewSteps + MissedExchanges * (at.Options.ExchangeEvery - 1));
+
+    /// <summary>Except with sparse gossip, the ledger does not show missed messages, because later ones bring it up to date.</summary>
+    private static bool HasOnlyOneMissedMessages(in ModelHistory own, in ModelHistory peer, in Situation at) =>
+        at.Occasion == Occasion.FinalMerge && own.Version.IsIncomplete != peer.Version.IsIncomplete;
+
+    /// <summary>Orders initial weights alike on all workers: those of rank 0 are preferred, or else those with the larger hash.</summary>
+    private static bool HasPreferredStart(in ModelVersion own, in ModelVersion peer) =>
+        (own.IsFromFirst, own.InitialWeights.AtFirstStep).CompareTo((peer.IsFromFirst, peer.InitialWeights.AtFirstStep)) > 0;
+
+    /// <summary>Returns true if this worker's side includes the lowest rank that has trained while the two were apart.</summary>
+    private static bool HasLowestRank(Ledger own, Ledger peer)
+    {
+        for (int rank = 0; rank < Ledger.Counters; rank++)
+        {
+            long lead = (long)own.Steps[rank] - peer.Steps[rank];
+            if (lead != 0)
+                return lead > 0;
+        }
+
+        return false;
+    }
+
+    /// <summary>Returns true if one model has more than a few steps of a worker that the other has never heard of.</summary>
+    private static bool KnowDifferentWorkers(Ledger one, Ledger other)
+    {
+        for (int rank = 0; rank < Ledger.Counters; rank++)
+        {
+            if (Math.Min(one.Steps[rank], other.Steps[rank]) == 0 && Math.Max(one.Steps[rank], other.Steps[rank]) > FewSteps)
+                return true;
+        }
+
+        return false;
+    }
+
+    /// <summary>Workers that share a step counter count as one.</summary>
+    private static int WorkersIn(in Situation at) => Math.Clamp(at.LiveWorkers, 2, Ledger.Counters);
+}

@@ -1,0 +1,76 @@
+using Dpwa.Monitoring;
+using Dpwa.Tests.Support;
+
+namespace Dpwa.Tests.Relays.Store;
+
+/// <summary>Tests a worker that trains on while it is offline, and returns to a relay that has a far better model.</summary>
+public sealed class CatchUpTests
+{
+    private const int Home = 3;
+
+    [Theory]
+    [InlineData("sparse")]
+    [InlineData("ad-psgd")]
+    [InlineData("gosgd")]
+    public void A_worker_whose_peers_are_lost_continues_from_the_relay(string method)
+    {
+        using var fleet = new RelayedFleet(workers: 4, method);
+        PollingWorker[] workers = TrainApart(fleet, home => home);
+        Array.ForEach(workers[..Home], worker => fleet.Cluster.Kill(worker.Rank, silently: true));
+        fleet.RunUntil(() => workers[Home].HasEnded);
+
+        Assert.Single(fleet.Logs.Of(nameof(LogMessages.WorkDiscarded))).AssertIs(nameof(LogMessages.WorkDiscarded), ("Peer", "relay"));
+        Assert.Equal(RunOutcome.Completed, workers[Home].Result!.Summary.Outcome);
+
+        // The lost workers have trained their own weights, of which this one had seen only the first steps.
+        Assert.InRange(workers[Home].Weights[0], method == "sparse" ? 200 : 80, float.MaxValue);
+        Assert.InRange(workers.Sum(worker => worker.StepsTaken) / (4.0 * fleet.Steps), 1.1, 1.35);
+    }
+
+    [Theory]
+    [InlineData("sparse")]
+    [InlineData("ad-psgd")]
+    public void A_peer_that_survives_is_preferred_to_the_relay(string method)
+    {
+        using var fleet = new RelayedFleet(workers: 4, method);
+        PollingWorker[] workers = TrainApart(fleet, home => home);
+        Array.ForEach(workers[1..Home], worker => fleet.Cluster.Kill(worker.Rank, silently: true));
+        fleet.RunUntil(() => workers[Home].HasEnded);
+
+        Assert.Single(fleet.Logs.Of(nameof(LogMessages.WorkDiscarded))).AssertIs(nameof(LogMessages.WorkDiscarded), ("Peer", "w1"));
+    }
+
+    [Fact]
+    public void With_bootstrap_none_the_worker_keeps_its_model()
+    {
+        using var fleet = new RelayedFleet(workers: 4);
+        PollingWorker[] workers = TrainApart(fleet, home => home with { Bootstrap = BootstrapSource.None });
+        Array.ForEach(workers[..Home], worker => fleet.Cluster.Kill(worker.Rank, silently: true));
+        fleet.RunUntil(() => workers[Home].HasTrained);
+
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.WorkDiscarded)));
+    }
+
+    [Fact]
+    public void The_relay_does_not_undo_a_rollback_that_it_has_missed()
+    {
+        using var fleet = new RelayedFleet(workers: 4);
+        PollingWorker[] workers = TrainApart(fleet, home => home);
+        workers[Home].Dpwa.Worker.Entry.Rollback.Origin = 1;
+        Array.ForEach(workers[..Home], worker => fleet.Cluster.Kill(worker.Rank, silently: true));
+        fleet.RunUntil(() => workers[Home].HasTrained);
+
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.WorkDiscarded)));
+    }
+
+    /// <summary>Cuts the last worker off for 400 steps, and returns shortly before its connection does.</summary>
+    private static PollingWorker[] TrainApart(RelayedFleet fleet, Func<DpwaOptions, DpwaOptions> changeHome)
+    {
+        PollingWorker[] workers = [fleet.Start(0), fleet.Start(1), fleet.Start(2), fleet.Start(Home, changeHome)];
+        fleet.RunUntil(() => workers[Home].StepsTaken >= 60);
+        TimeSpan outage = 400 * PollingWorker.StepTime;
+        fleet.Partitions.Add(new(Home, Home, fleet.Cluster.Now, fleet.Cluster.Now + outage));
+        fleet.Cluster.Run(0.95 * outage);
+        return workers;
+    }
+}
