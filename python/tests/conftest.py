@@ -2,6 +2,8 @@
 
 import os
 import signal
+import time
+from pathlib import Path
 
 import devices
 import pytest
@@ -20,3 +22,15 @@ def no_races():
         devices.GPU.races = 0
     yield
     devices.assert_no_races()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item):
+    """Records the CPU time of each test and its processes in the folder ``DPWA_TEST_TIMES``."""
+    cpu_before, began = sum(os.times()[:4]), time.monotonic()
+    result = yield
+    if folder := os.environ.get("DPWA_TEST_TIMES"):
+        cpu, duration = sum(os.times()[:4]) - cpu_before, time.monotonic() - began
+        with Path(folder, f"python-{os.getpid()}.tsv").open("a") as file:
+            file.write(f"{cpu:.2f}\t{duration:.2f}\t{item.nodeid}\n")
+    return result
