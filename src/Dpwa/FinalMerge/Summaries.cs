@@ -181,10 +181,14 @@ internal static class Summaries
         long read = 0;
         for (int rank = 0; rank < ledger.Plan.WorldSize; rank++)
         {
-            long size = Array.Find(known, entry => entry.Rank == rank)?.OwnSamples ?? meanSize;
+            WorkerEntry? owner = members.All.FirstOrDefault(entry => entry.Rank == rank);
+            long size = owner is { OwnSamples: > 0 } ? owner.OwnSamples : meanSize;
             double fractionRead = (double)(ledger.Cursors[rank] - UnreadGaps(ledger).LengthIn(rank)) / TrainingPlan.WholeShare;
+            long samples = (long)Math.Round(size * fractionRead);
             planned += size;
-            read += (long)Math.Round(size * fractionRead);
+
+            // If the size is a guess, so is that number, and the worker cannot have read more than it has counted.
+            read += owner is { OwnSamples: 0, Samples: > 0 } ? Math.Min(samples, owner.Samples) : samples;
         }
 
         return (planned, read);

@@ -175,7 +175,10 @@ internal static class Reconciler
         bool isSparse = at.Method == MethodKind.Sparse;
         double costOfDownload = isSparse && at.Occasion != Occasion.FinalMerge ? at.StepsPerTransfer : 0;
         double costOfDiscard = Math.Min(DiscardWeight * WorkersIn(at) * discarded, MaxCostOfDiscard(winner, loser, at));
-        return lag + loser.Grace + costOfDownload + costOfDiscard;
+
+        // A fresh copy has aged during its transfer, and its first exchanges take as long.
+        double graceOfCopy = MissedExchanges * loser.Grace;
+        return lag + graceOfCopy + costOfDownload + costOfDiscard;
     }
 
     private static double AllowedLag(Ledger winner, Ledger loser, in Situation at)

@@ -93,7 +93,7 @@ public class ReconcilerTests
     {
         AssertVerdict(Adopt, Model(500, 100), Model(100, 900), Swap);
         AssertVerdict(Average, Model(500, 100), Model(100, 900), Swap with { StepsPerTransfer = 18 });
-        AssertVerdict(Average, Model(100, 100) with { Grace = 672 }, Model(100, 900), Swap);
+        AssertVerdict(Average, Model(100, 100) with { Grace = 168 }, Model(100, 900), Swap);
     }
 
     [Fact]

@@ -15,7 +15,7 @@ internal static class RunChecker
         if (run.Running.Any())
             return [$"it hangs: {string.Join(", ", run.Running.Select(worker => $"w{worker.Rank + 1} {worker.Dpwa.Status.Phase}"))}"];
         bool hasGivenUp = run.Workers.Any(worker => worker.HasGivenUp);
-        if (hasGivenUp && !run.HasLostRoute)
+        if (run.Workers.Any(worker => worker.HasGivenUp && !worker.GaveUpOffline) && !run.HasLostRoute)
             return ["a worker has given up although its route has come back"];
         if (run.Saves.Count == 0)
             return hasGivenUp ? [] : ["nobody has saved"];

@@ -15,6 +15,9 @@ public class RunScenarioTests
     }
 
     [Theory]
+    [InlineData("everything", 3)]
+    [InlineData("NAT, slow", 8)]
+    [InlineData("own data, faults", 1080049)]
     [InlineData("unequal", 910027)]
     [InlineData("broken connections", 910027)]
     [InlineData("slow join", 910001)]

@@ -163,6 +163,10 @@ internal sealed class SimulatedRun : IDisposable
         }
     }
 
+    /// <summary>Returns true if a worker is cut off from all others, and has been for the outage timeout; otherwise, false.</summary>
+    public bool IsOfflineForLong(int rank) => _partitions.Any(outage =>
+        (outage.First, outage.Last) == (rank, rank) && outage.From + _options.OutageTimeout <= Cluster.Now && Cluster.Now < outage.To);
+
     public PlanRequest? RequestOf(int rank, int batch) =>
         !Scenario.HasPlan ? null
         : Scenario.HasOwnData ? new(DataKind.Own, LengthUnit.Epochs, 1, _machines[rank].OwnSamples, batch)

@@ -61,6 +61,9 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     /// <summary>Whether the final merge has failed, because the worker was cut off from its peers.</summary>
     public bool HasGivenUp { get; private set; }
 
+    /// <summary>Whether it had then been offline for longer than the outage timeout, and still was.</summary>
+    public bool GaveUpOffline { get; private set; }
+
     /// <summary>Whether sparse gossip had brought all samples to this worker when its loop ended.</summary>
     public bool HadCompleteModel { get; private set; }
 
@@ -152,6 +155,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         }
         catch (DpwaCutOffException)
         {
+            GaveUpOffline = run.IsOfflineForLong(rank);
             return HasGivenUp = true;
         }
     }
