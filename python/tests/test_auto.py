@@ -95,6 +95,7 @@ class Unchanged(InFolder):
         )
 
     @needs("transformers", "accelerate")
+    @markers.slow
     def test_a_worker_that_the_run_rejects_fails_without_returning_into_its_program(self):
         run = self.launch(unchanged.__file__, "other_length")
 
@@ -129,6 +130,7 @@ class Unchanged(InFolder):
         )
 
     @needs("pytorch_lightning")
+    @markers.slow
     def test_a_lightning_script_for_ddp_on_two_nodes_joins(self):
         self.assert_one_training(self.launch(unchanged.__file__, "lightning"), "out/final.ckpt")
 
@@ -167,6 +169,7 @@ class Unchanged(InFolder):
             self.assertEqual(1, run.returncode)
             self.assertIn("never joined the run", run.stdout)
 
+    @markers.slow
     def test_workers_build_their_model_with_one_seed_and_train_with_their_own(self):
         program = """if True:
             import json, os, random, sys, numpy, torch
@@ -194,6 +197,7 @@ class Unchanged(InFolder):
         )
         self.assertEqual([False] * 6, equal_draws(DPWA_COMMON_SEED="0"))
 
+    @markers.slow
     def test_only_the_child_processes_of_a_launcher_get_the_common_seed(self):
         program = """if True:
             import os, subprocess, sys
@@ -224,6 +228,7 @@ class Unchanged(InFolder):
 
 @needs("lightning")
 class Fabric(InFolder):
+    @markers.slow
     def test_fabric_shards_the_loader_and_only_the_main_process_saves_and_prints(self):
         (first, weights), (second, same) = self.team(2).run(with_fabric, None, None)
 

@@ -112,11 +112,15 @@ def train_after_event(me, settings):
     return train(me, settings)
 
 
-@markers.gpu_gate
+@markers.gpu
 @markers.slow
 @needs("transformers", "accelerate")
 class Trainer(FrameworkCases, InFolder):
     framework = "trainer"
+
+    @markers.gpu_gate
+    def test_a_run_resumes_with_more_workers(self):
+        super().test_a_run_resumes_with_more_workers()
 
 
 @markers.gpu

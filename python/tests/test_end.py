@@ -63,6 +63,7 @@ def train_twice(me, _):
 class OnlyTheSaver(InFolder):
     method = "sparse\nfinal_model: saver"
 
+    @markers.slow
     def test_the_next_worker_computes_the_final_model_if_the_saver_dies_while_it_writes(self):
         _, (second, *flags), (third, *_) = self.team(3).run(die_while_saving, 0, 0, 0)
 

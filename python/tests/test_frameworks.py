@@ -53,6 +53,7 @@ class FrameworkCases:
         for report in reports:
             self.assertEqual((1e-3, True), (report["rates"][0], report["rates"][-1] < 2e-4))
 
+    @markers.slow
     def test_all_resume_after_a_kill_and_the_survivor_of_a_second_kill_saves(self):
         options = "--epochs", 3, "--save-every", 10, *self.harder
         # Halfway between two checkpoints.
@@ -128,10 +129,6 @@ class Trainer(FrameworkCases, unittest.TestCase):
         self.assertLess(max(len(report["rates"]) for report in reports), 10_000)
         self.assert_saved(reports[0])
 
-    @markers.slow
-    def test_all_resume_after_a_kill_and_the_survivor_of_a_second_kill_saves(self):
-        super().test_all_resume_after_a_kill_and_the_survivor_of_a_second_kill_saves()
-
 
 @markers.slow
 @needs("transformers", "accelerate", "peft", "lightning")
@@ -154,6 +151,7 @@ class Loop(FrameworkCases, unittest.TestCase):
     framework = "loop"
     saved = "model*.pt"
 
+    @markers.slow
     def test_torchrun_on_two_machines_needs_no_shared_folder(self):
         with socket.create_server(("127.0.0.1", 0)) as free:
             port = free.getsockname()[1]

@@ -12,7 +12,7 @@ import markers
 from devices import GPU
 from test_progress import run
 
-pytestmark = markers.gpu_gate
+pytestmark = markers.gpu
 
 TORCHRUN = {
     "TORCHELASTIC_RUN_ID": "a",

@@ -10,6 +10,7 @@ import socket
 import time
 from pathlib import Path
 
+import markers
 import torch
 from teams import TIMEOUT, InFolder, Net, Settings, needs
 from test_scripts import NUMBERS, heard, module_of, trainer_of
@@ -40,6 +41,7 @@ class Trainer(InFolder):
         self.assertEqual([60, 80, 100, 120], printed)
         self.assertIn("also as candidates for the best model", warnings)
 
+    @markers.slow
     def test_a_best_checkpoint_on_another_disk_is_named_with_its_host_and_an_old_one_of_that_name_is_not_loaded(
         self,
     ):
@@ -51,6 +53,7 @@ class Trainer(InFolder):
             f"out/checkpoint-20, was written on the host {socket.gethostname()}", warnings
         )
 
+    @markers.slow
     def test_a_replacement_whose_output_folder_has_another_name_says_where_the_earlier_checkpoints_are(
         self,
     ):
@@ -60,6 +63,7 @@ class Trainer(InFolder):
             warnings,
         )
 
+    @markers.slow
     def test_a_worker_that_returns_from_a_long_evaluation_does_not_write_its_old_weights(self):
         self.team(2, settings="timeout_ms: 1000\n").run(evaluate_slowly, None, None)
         numbers = [int(word) for word in (self.folder / "written").read_text().split()]
@@ -242,6 +246,7 @@ class Lightning(InFolder):
         self.team(2, world_size=8).run(fit_limited, None, None)
         self.assertEqual(set(range(320)), set(self.samples()))
 
+    @markers.slow
     def test_with_manual_optimization_2_of_8_workers_read_all_samples_and_count_the_steps_of_one_process(
         self,
     ):

@@ -47,6 +47,7 @@ class Precedence(InFolder):
             self.assertEqual(0.5, factor_of_a_step(config_file=config, scale_lr=True))
 
     @needs()
+    @markers.slow
     def test_the_command_line_overrides_the_environment_and_a_file_but_not_an_argument(self):
         (self.folder / "own.yaml").write_text(cluster(2, "lr_factor: 0.5\n"))
         launch = [sys.executable, "-m", "dpwa", "run", "--workers", "1", "--lr-factor", "0.25"]

@@ -14,6 +14,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
+import markers
 import numpy
 import torch
 from test_adapters import DEFAULT, Warnings, cluster, together
@@ -102,6 +103,7 @@ class WorkerInfo(unittest.TestCase):
             dpwa.worker_info()
         self.assertEqual((0, 1, 0), dpwa.worker_info())
 
+    @markers.slow
     def test_init_hides_the_launcher_from_frameworks_but_not_from_the_engine_and_keeps_a_chosen_seed(
         self,
     ):
@@ -120,6 +122,7 @@ class WorkerInfo(unittest.TestCase):
         self.assertEqual("(3, 4, 1) (3, 4, 1) False 6 7", output.strip())
 
     @unittest.skipUnless(torch.distributed.is_available(), "needs torch.distributed")
+    @markers.slow
     def test_a_model_that_is_wrapped_over_all_workers_gets_a_warning(self):
         with tempfile.TemporaryDirectory() as folder:
             program = f"""
@@ -202,6 +205,7 @@ class Join(unittest.TestCase):
         self.assertEqual((1, 1, 3), (epoch(), epoch(), len(list(loader))))
         self.assertTrue(torch.equal(merged, net.weight))
 
+    @markers.slow
     def test_the_adam_lr_factor_ramps_up_and_counts_only_active_workers(self):
         config = cluster(4, "timeout_ms: 1000\n")
         optimizers = []

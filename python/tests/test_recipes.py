@@ -242,6 +242,7 @@ class AccumulationCases:
         self.assert_outputs(result)
         self.assert_accumulates(2, self.run_on(1, max_steps=STEPS, resumes=True))
 
+    @markers.slow
     def test_the_accumulation_is_kept_on_request_with_own_data_and_in_a_listed_case(self):
         for options in {"divide_accumulation": False}, {"divide_data": False}, {"depends": True}:
             with self.subTest(**options):
@@ -456,6 +457,7 @@ class Optimizers(unittest.TestCase):
         )
         self.assertEqual({False: 1, True: 0.5}, factors)
 
+    @markers.slow
     def test_the_weights_decay_as_in_one_process_whatever_the_factor(self):
         def decay(method, split, config):
             def create_worker(worker):
@@ -486,6 +488,7 @@ class Optimizers(unittest.TestCase):
                         1, decay(method, split, config) / (800 * 0.002 * 0.02), delta=0.2
                     )
 
+    @markers.slow
     def test_four_simulated_workers_beat_three_quarters_of_the_steps_of_one_process_with_the_factor_for_a_cautious_rate(
         self,
     ):

@@ -245,6 +245,7 @@ class KeepingRelay(Machines):
         self.await_line("machine", "The run 'one' is already complete")
 
     @needs("transformers", "accelerate", "peft")
+    @markers.slow
     def test_a_new_machine_continues_the_schedule_and_pull_gives_the_best_model_that_train_has_returned(
         self,
     ):

@@ -258,6 +258,7 @@ class Experiments(Replacing):
 
 @needs("transformers", "accelerate")
 class FromTheRelay(Replacing):
+    @markers.slow
     def test_records_that_are_newer_than_the_weights_neither_stop_the_run_early_nor_count_as_an_earlier_run(
         self,
     ):
@@ -272,6 +273,7 @@ class FromTheRelay(Replacing):
             set(os.listdir(self.folder / "out")),
         )
 
+    @markers.slow
     def test_a_rerun_gets_the_final_weights_and_leaves_frozen_copies_and_the_last_checkpoint_alone(
         self,
     ):

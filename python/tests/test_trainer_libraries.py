@@ -200,6 +200,7 @@ def with_own_loop_that_joins(me, _):
 
 @needs("transformers", "accelerate")
 class Trackers(InFolder):
+    @markers.slow
     def test_a_first_rank_that_is_busy_is_the_only_one_to_open_a_run_and_nobody_warns(self):
         results = self.team(2, settings="timeout_ms: 1000\n").run(with_busy_first_rank, True, True)
         self.assertEqual([(["on_init_end", "on_train_begin"], ""), ([], "")], results)

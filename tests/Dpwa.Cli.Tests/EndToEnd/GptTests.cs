@@ -15,6 +15,7 @@ public sealed class GptTests : TokenTest
         AppContext.BaseDirectory.Replace(Path.Combine("tests", "Dpwa.Cli.Tests"), Path.Combine("examples", "Gpt")), "Gpt.dll");
 
     [Fact]
+    [Slow]
     public async Task New_workers_continue_after_all_were_killed_and_the_pulled_model_writes_the_savers_text()
     {
         File.WriteAllText(Folder["text"], string.Concat(Enumerable.Repeat(Sentence, 1500)));

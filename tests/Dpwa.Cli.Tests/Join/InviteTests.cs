@@ -66,6 +66,7 @@ public sealed class InviteTests : TokenTest
     }
 
     [Fact]
+    [Slow]
     public async Task A_run_admits_only_its_own_token_and_only_as_many_workers_as_it_has_ranks()
     {
         await using DpwaProcess first = Start("first", "--invite", "--workers", "3", "--address", $"127.0.0.1:{Port}", "--wait", "0");

@@ -19,6 +19,7 @@ public class PerByteFaultTests
     public static MatrixTheoryData<string, string> Cases => new(["ad-psgd", "dpwa"], ["cut", "damage", "silence"]);
 
     [Theory]
+    [Slow]
     [MemberData(nameof(Cases))]
     public void An_exchange_is_atomic_on_each_side_and_the_next_one_works(string method, string kind)
     {

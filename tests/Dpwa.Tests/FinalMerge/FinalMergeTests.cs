@@ -26,6 +26,7 @@ public class FinalMergeTests
 
     /// <summary>The mean is exact, and all workers get the same bits.</summary>
     [Theory]
+    [Slow]
     [InlineData("dpwa")]
     [InlineData("ad-psgd")]
     public void Any_number_of_workers_ends_with_one_exact_mean_after_few_transfers(string method)
@@ -64,6 +65,7 @@ public class FinalMergeTests
     }
 
     [Theory]
+    [Slow]
     [InlineData(false)]
     [InlineData(true)]
     public void Survivors_merge_if_one_worker_is_killed_mid_merge(bool silently) => Kill(silently, every: 23);

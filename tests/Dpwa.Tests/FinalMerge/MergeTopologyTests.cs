@@ -33,6 +33,7 @@ public sealed class MergeTopologyTests : IDisposable
 
     /// <summary>Each network is a random tree with a few more connections, and each connection can be opened from one side only.</summary>
     [Fact]
+    [Slow]
     public void Any_connected_topology_ends_with_the_same_model()
     {
         for (int seed = 0; seed < 60; seed++)

@@ -19,6 +19,7 @@ public sealed class SparseEndTests : IDisposable
 
     /// <summary>With 32 workers and so small a model, the messages that are still under way take as long as the residuals.</summary>
     [Theory]
+    [Slow]
     [InlineData(4, 0.25)]
     [InlineData(8, 0.25)]
     [InlineData(16, 0.65)]
@@ -37,6 +38,7 @@ public sealed class SparseEndTests : IDisposable
 
     /// <summary>Depending on the length of the run, about one of four merges takes two or three times as long as the others.</summary>
     [Fact]
+    [Slow]
     public void With_16_workers_the_median_merge_takes_a_quarter_of_a_transfer()
     {
         List<double> times = [];

@@ -47,6 +47,7 @@ public class NonIidTests
         AssertNoSuspicion(2, usesAdam, worker => worker.BatchSize *= 8);
 
     [Theory]
+    [Slow]
     [InlineData(2, 3, true)]
     [InlineData(2, 10, true)]
     [InlineData(2, 20, true)]

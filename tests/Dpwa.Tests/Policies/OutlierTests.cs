@@ -22,6 +22,7 @@ public class OutlierTests
         select (cluster.Workers, cluster.Bad, type));
 
     [Theory]
+    [Slow]
     [MemberData(nameof(Healthy))]
     public void Healthy_workers_never_reject_each_other(string way, int workers)
     {

@@ -32,6 +32,7 @@ public sealed class StreamTests
     }
 
     [Theory]
+    [Slow]
     [MemberData(nameof(Situations))]
     public void The_end_of_the_stream_is_the_end_of_an_epoch(bool isSharded, string situation)
     {

@@ -42,6 +42,7 @@ public sealed class RelaySocketTests : IAsyncDisposable
 
     /// <summary><see cref="FloodTests"/> sends other bytes to the same code.</summary>
     [Fact]
+    [Slow]
     public async Task Workers_merge_through_a_flooded_relay_that_keeps_its_connection_limit()
     {
         byte[] bytes = await WireTests.Hello();

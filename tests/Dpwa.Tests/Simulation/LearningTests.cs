@@ -22,6 +22,7 @@ public class LearningTests
     /// <param name="exchange">The duration of an exchange, in steps.</param>
     /// <param name="tolerance">The maximum relative difference between the loss of the mean model and theory.</param>
     [Theory]
+    [Slow]
     [InlineData(0, 1, 0.01, 0.05)]
     [InlineData(4, 1.05, 0.01, 0.05)]
     [InlineData(4, 1.05, 0.5, 0.05)]

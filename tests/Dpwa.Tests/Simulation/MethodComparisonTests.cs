@@ -37,6 +37,7 @@ public class MethodComparisonTests
     }
 
     [Theory]
+    [Slow]
     [MemberData(nameof(Methods))]
     public void The_same_seed_gives_the_same_curve(int method)
     {

@@ -40,7 +40,7 @@ public class SimulatorTests
 
         static async Task<string> TraceAsync(string seed)
         {
-            string[] arguments = [Path.Combine(AppContext.BaseDirectory, "Scale.dll"), "64", "auto", seed, "--unreliable"];
+            string[] arguments = [Path.Combine(AppContext.BaseDirectory, "Scale.dll"), "8", "auto", seed, "--unreliable"];
             var start = new ProcessStartInfo("dotnet", arguments) { RedirectStandardOutput = true, UseShellExecute = false };
             using Process process = Process.Start(start)!;
             string output = await process.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);

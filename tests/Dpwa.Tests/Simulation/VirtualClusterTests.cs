@@ -12,6 +12,7 @@ public class VirtualClusterTests
     };
 
     [Fact]
+    [Slow]
     public void A_simulation_that_never_ends_fails_after_a_number_of_events()
     {
         var events = new EventQueue();

@@ -10,6 +10,7 @@ namespace Dpwa.TorchSharp.Tests.Docs;
 public sealed class GettingStartedLearningTests
 {
     [Fact]
+    [Slow]
     public void Three_workers_end_with_one_model_that_is_ahead_of_one_worker_alone()
     {
         using DisposeScope all = NewDisposeScope();

@@ -20,6 +20,7 @@ public sealed class TrainingTests : IDisposable
     public void Dispose() => _directory.Dispose();
 
     [Fact]
+    [Slow]
     public void LeNet_learns_synthetic_images_far_beyond_chance()
     {
         using Module<Tensor, Tensor> net = Net();

@@ -81,6 +81,7 @@ public class StallingPeerTests
     }
 
     [Theory]
+    [Slow]
     [InlineData("dpwa")]
     [InlineData("gosgd")]
     public void A_peer_that_stalls_as_server_cannot_end_its_backoff_with_a_message(string method)

@@ -32,6 +32,7 @@ public sealed class SlowLinkTests(ITestOutputHelper output)
     }
 
     [Theory]
+    [Slow]
     [InlineData(0.25, 16)]
     [InlineData(0.25, 64)]
     [InlineData(1, 16)]
@@ -52,6 +53,7 @@ public sealed class SlowLinkTests(ITestOutputHelper output)
 
     /// <summary>The reference is the loss of the earlier rule, which allowed a second swap beside any that took over a step.</summary>
     [Theory]
+    [Slow]
     [InlineData(0.25, 64, 0.03321)]
     [InlineData(1, 16, 0.03098)]
     [InlineData(1, 64, 0.03441)]

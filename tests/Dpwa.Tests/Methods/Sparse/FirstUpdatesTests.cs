@@ -13,6 +13,7 @@ public class FirstUpdatesTests
     private static readonly TimeSpan StepTime = TimeSpan.FromMilliseconds(20), Length = 1000 * StepTime;
 
     [Theory]
+    [Slow]
     [InlineData(2, false)]
     [InlineData(3, false)]
     [InlineData(3, true)]

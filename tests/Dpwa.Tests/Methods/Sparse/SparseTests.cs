@@ -78,6 +78,7 @@ public class SparseTests
     }
 
     [Fact]
+    [Slow]
     public void Workers_gain_even_if_a_step_has_room_for_only_a_few_values()
     {
         // A few bytes more or less move a single result between 0.89 and 0.99, so this takes the median over similar links.

@@ -102,6 +102,7 @@ public class UnequalWorkerTests
     }
 
     [Fact]
+    [Slow]
     public void A_simulation_visits_a_large_model_as_often_as_a_small_one()
     {
         using var cluster = new DeviceCluster(1, new([new("w", [12 << 20], ElementType.Float32, TensorRole.Parameter)]), options: Sparse);

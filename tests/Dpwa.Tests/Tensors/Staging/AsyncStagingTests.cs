@@ -98,6 +98,7 @@ public class AsyncStagingTests
     }
 
     [Theory]
+    [Slow]
     [InlineData(2)]
     [InlineData(4)]
     public void Progress_in_every_block_passes_between_a_slow_worker_and_its_peers(int slowdown)

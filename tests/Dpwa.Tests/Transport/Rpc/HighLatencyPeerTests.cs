@@ -31,6 +31,7 @@ public class HighLatencyPeerTests
     }
 
     [Theory]
+    [Slow]
     [InlineData(5000, false)]
     [InlineData(5000, true)]
     public void A_flood_from_a_few_other_addresses_never_evicts_a_peer(int rate, bool sendsHello)

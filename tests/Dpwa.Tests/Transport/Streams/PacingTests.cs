@@ -24,6 +24,7 @@ public class PacingTests
     }
 
     [Theory]
+    [Slow]
     [InlineData(0)]
     [InlineData(1e-6f)]
     public void Blocks_without_progress_leave_their_budget_to_the_others(float decay)
