@@ -17,7 +17,7 @@ using Dpwa.Benchmarks.Learning;
 using Dpwa.Benchmarks.Learning.Transformer;
 using static TorchSharp.torch;
 
-string[] names = [LinkTable.Name, SizeTable.Name, LabelTable.Name];
+string[] names = [LinkTable.Name, SizeTable.Name, LabelTable.Name, OutageTable.Name];
 Argument<string[]> chosen = new("tables") { Description = $"The tables: {string.Join(", ", names)}", DefaultValueFactory = _ => names };
 chosen.AcceptOnlyFromAmong(names);
 Option<string> directory = new("--directory")
@@ -71,6 +71,7 @@ root.SetAction(parsed =>
         {
             LinkTable.Name => LinkTable.Run(study, parsed.GetValue(workers)!, parsed.GetValue(links)!, compared),
             SizeTable.Name => SizeTable.Run(study, compared),
+            OutageTable.Name => OutageTable.Run(data, parsed.GetValue(seeds)),
             _ => LabelTable.Run(Path.Combine(results, "results.csv"), data, parsed.GetValue(seeds), compared.Contains(Recipe.Gossip)),
         });
     }

@@ -5,13 +5,13 @@ namespace Dpwa.Benchmarks.Learning.Transformer;
 /// <summary>Trains with the production code of Dpwa in virtual time, up to a real final merge.</summary>
 internal static class GossipTraining
 {
-    private static readonly TimeSpan StepTime = TimeSpan.FromSeconds(0.25);
+    public static readonly TimeSpan StepTime = TimeSpan.FromSeconds(0.25);
 
-    public static Figures Run(TextLearner[] learners, Recipe recipe)
+    public static Figures Run(TextLearner[] learners, Recipe recipe, string method = GossipMethods.Sparse, NetworkPartition? outage = null)
     {
         long modelBytes = learners[0].ModelBytes;
         TrainingSimulation simulation = null!;
-        simulation = new(Settings(recipe, modelBytes), [.. learners.Select(Trainer)]);
+        simulation = new(Settings(recipe, modelBytes, method, outage), [.. learners.Select(Trainer)]);
         simulation.Advance(recipe.Steps);
 
         TimeSpan trained = simulation.Time;
@@ -33,17 +33,16 @@ internal static class GossipTraining
         });
     }
 
-    private static TrainingSettings Settings(Recipe recipe, long modelBytes)
+    private static TrainingSettings Settings(Recipe recipe, long modelBytes, string method, NetworkPartition? outage)
     {
-        // On slow links a run has a token, and so its default is sparse gossip.
-        DpwaOptions options = GossipMethods.Options(GossipMethods.Sparse);
+        DpwaOptions options = GossipMethods.Options(method);
         double bytesPerSecond = modelBytes / (recipe.Link * StepTime.TotalSeconds);
         return new()
         {
             // A small model on a very slow link stands for a large one on an ordinary link. Only the small one would fail the rule that
             // 64 KiB arrive within the timeout, so the timeout grows by their time when all workers send.
             Options = options with { Timeout = options.Timeout + TimeSpan.FromSeconds(recipe.Workers * 65536 / bytesPerSecond) },
-            Network = new() { BytesPerSecond = bytesPerSecond },
+            Network = new() { BytesPerSecond = bytesPerSecond, Partitions = outage is null ? [] : [outage] },
             StepTime = StepTime,
             Speeds = recipe.Slowdown > 1 ? [1.0 / recipe.Slowdown] : [],
             Seed = recipe.Seed,
