@@ -15,6 +15,9 @@ internal interface IPeerUpdates
     /// <summary>The number of a worker's last steps whose updates its unsent progress amounts to.</summary>
     int UnsentSteps => 0;
 
+    /// <summary>The same for a worker that has had a fault, before which it may have been unable to send.</summary>
+    int UnsentStepsAtFault => 0;
+
     /// <summary>Sends the <see cref="Residual"/> to the peers, which train on without this worker, or warns that it cannot.</summary>
     Task HandOverAsync() => Task.CompletedTask;
 

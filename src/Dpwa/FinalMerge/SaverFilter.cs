@@ -44,24 +44,30 @@ internal sealed class SaverFilter(
     {
         if (id == download.Rejected)
             return false;
-        if (accepted is not null)
-            return id.Nonce == accepted.Id.Nonce || !accepted.Id.Progress.IsAheadOf(id.Progress);
-        if (id.IsComplete)
-            return true;
+        if (accepted is null)
+            return id.IsComplete || !IsOwnModelBetterThan(id);
 
-        Ledger ledger = history.SharedLedger(new());
+        bool isWorseThanAccepted = id.Nonce != accepted.Id.Nonce && accepted.Id.Progress.IsAheadOf(id.Progress);
+        return !isWorseThanAccepted;
+    }
+
+    /// <summary>Returns true if this worker would lose progress by taking an incomplete final model; otherwise, false.</summary>
+    private bool IsOwnModelBetterThan(FinalId incomplete)
+    {
+        Ledger ledger = history.SharedLedger(copy: new Ledger());
         if (ledger.IsFull)
-            return false;
-
-        // Neither model is complete. If the saver has seen this worker's last model, it has taken that into account.
-        if (own.WasJudged && !_isLate)
             return true;
-        return !Reconciler.IsAheadOfFinal(ledger, id.Progress, AllowedLag());
+
+        // If the saver has seen this worker's last model, it has taken that into account.
+        if (own.WasJudged && !_isLate)
+            return false;
+        return Reconciler.IsAheadOfFinal(ledger, incomplete.Progress, AllowedLag());
     }
 
     /// <summary>Returns the number of steps by which a final model may be behind this worker's.</summary>
     private double AllowedLag()
     {
+        // Unless the run was stopped, a worker that has trained on after the announcement has done so on purpose.
         if (_isLate && members.View.Stop is null)
             return 0;
         return Reconciler.StalenessBound(new Situation(context.Options, history.Method, members.View.Awaited.Length + 1));

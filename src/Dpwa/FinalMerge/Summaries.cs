@@ -29,7 +29,8 @@ internal static class Summaries
             long losses = entry.Resets;
             if (verdict != Contribution.Merged)
                 losses++;
-            long unsent = isAlone ? 0 : method.UnsentSteps * losses;
+            bool isHealthy = verdict == Contribution.Published && entry.Resets == 0;
+            long unsent = isAlone ? 0 : losses * (isHealthy ? method.UnsentSteps : method.UnsentStepsAtFault);
 
             // With a plan, the steps of lost packets are repeated. Only the older updates that they carried stay missing.
             long lost = steps - ledger.Received[counter];

@@ -1,4 +1,5 @@
 using Dpwa.Checkpoints;
+using Dpwa.Progress;
 using Dpwa.Reconciliation;
 
 namespace Dpwa.Hosting;
@@ -18,7 +19,7 @@ internal sealed class CheckpointOrder(Worker worker)
 
     private string Run => $"{worker.Parts.Heartbeats.Id.Value:x8}";
 
-    private long ContainedSteps => worker.Parts.History.LiveLedger(new()).ContainedSteps;
+    private long ContainedSteps => worker.Parts.History.LiveLedger(new Ledger()).ContainedSteps;
 
     /// <summary>Returns true if a peer has saved more steps of this run at a path. The final model is never behind.</summary>
     public bool IsBehind(string path)

@@ -29,7 +29,7 @@ internal sealed class EndReport(
     {
         FinalTotals totals = end.Result?.Totals
             ?? new FinalTotals(heartbeats.History.Age, TimeSpan.Zero, loop.Progress.RecentLoss ?? double.NaN);
-        Ledger ledger = history.LiveLedger(new());
+        Ledger ledger = history.LiveLedger(new Ledger());
         RunSummary summary = Summaries.Of(members, context.Peers.Names, ledger, end.Result, endedBy, totals.Duration) with
         {
             HasMixedData = data.HaveDiffered(members),

@@ -2,6 +2,7 @@ using Dpwa.Execution;
 using Dpwa.Membership;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
+using Dpwa.Progress;
 using Dpwa.Relays;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
@@ -93,7 +94,7 @@ internal sealed class FinalOffer(
     {
         var offer = new ModelOffer(heartbeats.Id.Number, replica.History.ContainedSteps);
         if (_isInterrupted)
-            return offer with { ContainedSteps = replica.History.SharedLedger(new()).StepsOfInterruptedMean, Revision = 1 };
+            return offer with { ContainedSteps = replica.History.SharedLedger(new Ledger()).StepsOfInterruptedMean, Revision = 1 };
 
         // Each rank has two revisions: one for the mean, and a higher one for the weights from TakeLiveModel.
         int revision = 2 * rank;

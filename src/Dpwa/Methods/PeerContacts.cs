@@ -69,7 +69,7 @@ internal sealed class PeerContacts(
 
     /// <summary>Reports a failure in the result of the step.</summary>
     public void Failed(PeerRecord? peer, in Failure failure) =>
-        results.Failed(peer is null ? null : context.NameOf(peer.Id), failure, hasNeverMet: peer is { Incarnation: 0 });
+        results.AddFailure(peer is null ? null : context.NameOf(peer.Id), failure, hasNeverMet: peer is { Incarnation: 0 });
 
     public async ValueTask<Failure> ExplainAsync(PeerRecord peer, Failure failure)
     {

@@ -27,8 +27,10 @@ internal sealed class StepResults(WorkerContext context)
         }
     }
 
-    /// <summary>Records a packet of one-way messages that has been applied. The bytes of a step's packets add up.</summary>
-    public void Received(in ModelInfo theirs, long bytes)
+    /// <summary>
+    /// Records a packet of one-way messages that has been applied, also for its peer. The bytes of a step's packets add up.
+    /// </summary>
+    public void AddPacket(in ModelInfo theirs, long bytes)
     {
         context.Peers.Record(theirs.Sender)?.Received(bytes, time: TimeSpan.Zero);
         UpdateResult result = Of(theirs, factor: 0, context.Now, bytes);
@@ -37,7 +39,7 @@ internal sealed class StepResults(WorkerContext context)
     }
 
     /// <summary>Records the failure of this worker's last request.</summary>
-    public void Failed(string? peer, in Failure failure, bool hasNeverMet = false)
+    public void AddFailure(string? peer, in Failure failure, bool hasNeverMet = false)
     {
         // A peer that has never been reached may not have started yet, which is not a failure.
         bool hasNotStarted = hasNeverMet && failure.Kind == FailureKind.Unreachable;

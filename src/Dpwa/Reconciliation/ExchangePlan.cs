@@ -30,4 +30,7 @@ internal readonly record struct ExchangePlan(ExchangeAction Action)
         ExchangeAction.KeepOwn => 0,
         _ => 0.5,
     };
+
+    /// <summary>Whether the other swaps in progress must change nothing afterwards, because their snapshots are then far too old.</summary>
+    public bool SupersedesSwaps { get; init; } = Action == ExchangeAction.Adopt;
 }

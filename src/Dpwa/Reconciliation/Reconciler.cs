@@ -63,6 +63,10 @@ internal static class Reconciler
     /// <summary>Returns true if a model lacks more of another's steps than the staleness bound; otherwise, false.</summary>
     public static bool IsStale(Ledger model, Ledger other, in Situation at) => other.StepsUnknownTo(model) > StalenessBound(at);
 
+    /// <summary>Returns true if a model has more steps of its own than the lag and a slow link explain; otherwise, false.</summary>
+    public static bool HasTrainedApart(Ledger model, Ledger other, in Situation at) =>
+        model.StepsUnknownTo(other) > StalenessBound(at) + LagOfSwaps(at);
+
     /// <summary>Returns true if a worker that trains should copy the relay's model, with which it cannot average.</summary>
     /// <param name="knownSteps">The steps that the worker has heard of. Those that it has only missed are no reason for a copy.</param>
     /// <param name="relay">The relay's model.</param>
@@ -195,6 +199,10 @@ internal static class Reconciler
         bool haveMet = loser.Contributors > 1 && loser.StepsUnknownTo(winner) < loser.ContainedSteps;
         if (!haveMet)
             return LagAtStart(winner.Contributors, at);
+
+        // The peers of a complete model train on until a swap brings them the news.
+        if (isFinalMerge && loser.IsComplete)
+            return StalenessBound(at) + LagOfSwaps(at);
         return at.Method == MethodKind.AnyLag && !isFinalMerge ? double.PositiveInfinity : StalenessBound(at);
     }
 
@@ -207,14 +215,16 @@ internal static class Reconciler
         if (at.Occasion == Occasion.FinalMerge && !winner.Progress.IsComplete && (!isSparse || hasOwnData))
             return double.PositiveInfinity;
 
-        // Swaps over a slow link bring so many steps at once that even healthy workers are far apart.
         double untilLongOutage = (LongOutage - 1) * StalenessBound(at);
         if (!isSparse)
-            return untilLongOutage + MissedExchanges * WorkersIn(at) * at.StepsPerTransfer;
+            return untilLongOutage + LagOfSwaps(at);
 
         // Sparse gossip loses those steps with or without a copy. But it protects loaded weights, and calms a flapping link.
         return HasFailedAgain(winner, loser) || loser.Version.Loads != winner.Version.Loads ? untilLongOutage : 0;
     }
+
+    /// <summary>Swaps over a slow link bring so many steps at once that even healthy workers are this far apart.</summary>
+    private static double LagOfSwaps(in Situation at) => MissedExchanges * WorkersIn(at) * at.StepsPerTransfer;
 
     /// <summary>Returns true if the loser's link has failed again since a copy, so that it will probably undo the next one too.</summary>
     /// <remarks>If the winner lacks even the steps in that copy, this is still the same outage, after which groups meet in turn.</remarks>

@@ -450,10 +450,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
         if (next is null)
             return result;
         Publish(next, Newest?.Loss ?? theirs.Loss);
-        if (plan.Action != ExchangeAction.Adopt)
-            return result;
-        _replacedAt = next.Sequence;
-        if (_state != ReplicaState.Merging)
+        if (plan.SupersedesSwaps)
+            _replacedAt = next.Sequence;
+        if (plan.Action == ExchangeAction.Adopt && _state != ReplicaState.Merging)
             Enter(next.IsAnchor ? ReplicaState.Anchored : ReplicaState.Replaced);
         return result;
     }

@@ -27,12 +27,31 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
         }
     }
 
+    private Situation SituationOfSwap => Situation with { StepsPerTransfer = StepsPerSwap };
+
     /// <summary>Decides whether a swap or a pull is an average or a state transfer, and in which direction.</summary>
     public ExchangeAction Decide(in ModelVersion own, Ledger ownLedger, in ModelInfo theirs, Ledger theirLedger)
     {
         var ownHistory = new ModelHistory(own, ownLedger) { Grace = history.Grace };
         var peerHistory = new ModelHistory(theirs.Version, theirLedger) { Grace = theirs.Grace };
-        return Reconciler.Decide(ownHistory, peerHistory, Situation with { StepsPerTransfer = StepsPerSwap });
+        Situation at = SituationOfSwap;
+
+        // The steps of a worker that has returned can arrive before its heartbeat.
+        int workers = Math.Max(at.LiveWorkers, Math.Max(ownLedger.Contributors, theirLedger.Contributors));
+        return Reconciler.Decide(ownHistory, peerHistory, at with { LiveWorkers = workers });
+    }
+
+    /// <summary>Returns the plan for an action that has been agreed on.</summary>
+    /// <remarks>
+    /// Each of two concurrent averages gives away half of the steps that only this worker has, so its model keeps none of them.
+    /// After an outage, that is too much work for a ledger that still lists it. Only the first average is then applied.
+    /// </remarks>
+    public ExchangePlan PlanOf(ExchangeAction action, Ledger own, Ledger theirs)
+    {
+        var plan = new ExchangePlan(action);
+        if (action == ExchangeAction.Average && Reconciler.HasTrainedApart(own, theirs, SituationOfSwap))
+            return plan with { SupersedesSwaps = true };
+        return plan;
     }
 
     /// <summary>Returns the outlier filter's context for a model that includes the models of <paramref name="peers"/>.</summary>

@@ -136,6 +136,14 @@ public class ReconcilerTests
     }
 
     [Fact]
+    public void The_final_merge_allows_a_complete_model_the_lag_of_a_slow_link()
+    {
+        (ModelHistory early, ModelHistory late) = (Completed(Model(100, 100)), Completed(Model(100, 400)));
+        AssertVerdict(Adopt, early, late, Merge);
+        AssertVerdict(Average, early, late, Merge with { StepsPerTransfer = 60 });
+    }
+
+    [Fact]
     public void Lost_packets_count_only_in_the_final_merge_and_not_against_a_residual()
     {
         ModelHistory slowReceiver = Model(500, 500);

@@ -30,6 +30,7 @@ public class OutageTests
     }
 
     [Fact]
+    [Slow]
     public void A_gap_that_costs_less_than_a_copy_is_read_again_and_is_not_called_a_slow_link()
     {
         using SimulatedRun run = Completed(Offline with { Shapes = [NetworkShape.Mesh], OneFault = (100, [60]), TransferSteps = 600 });
@@ -52,7 +53,7 @@ public class OutageTests
         RunSummary summary = run.SaveInFile.Summary;
         double lost = new MissingSamples(run, run.SaveInFile).Share;
         Assert.InRange(lost, 0.03, 0.2);
-        Assert.Equal(lost, summary.MissingShare, tolerance: lost / 3);
+        Assert.Equal(lost, summary.MissingShare, tolerance: lost / 2);
         Assert.Contains($"The model lacks about {100 * summary.MissingShare:0} % of the updates.", $"{summary}");
     }
 

@@ -6,6 +6,9 @@ using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Runs;
 
+/// <summary>A step in which a model has lost progress, measured in steps.</summary>
+internal readonly record struct Setback(TimeSpan At, double Steps, bool IsToZero);
+
 /// <summary>
 /// One process of a <see cref="SimulatedRun"/>: it trains, merges and saves. Its weights are the truth that the ledger is checked against:
 /// training on a sample adds 1 to a weight that belongs to that sample alone. It polls the calls that block, as Python does.
@@ -76,8 +79,8 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     /// <summary>The weights with which the worker has entered the final merge; null before that.</summary>
     public float[]? LastWeights { get; private set; }
 
-    /// <summary>The most steps by which one step has set the model back.</summary>
-    public double Setback { get; private set; }
+    /// <summary>The steps in which the model has lost more than a step of its depth.</summary>
+    public List<Setback> Setbacks { get; } = [];
 
     /// <summary>The moves of the schedule in each step.</summary>
     public List<double> Jumps { get; } = [];
@@ -187,11 +190,8 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
 
             Dpwa.Worker.Loop.Progress.Refresh();
             Jumps.Add((Dpwa.Progress ?? 0) - position);
-
-            // A sparse message with samples of the same block has so coarse a step that it rounds the depth to 0.
-            bool isRoundedAway = run.Method == "sparse" && Weights[Depth] < 2 * DepthPerStep;
-            if (!isRoundedAway)
-                Setback = Math.Max(Setback, (depth - Weights[Depth]) / DepthPerStep);
+            if ((depth - Weights[Depth]) / DepthPerStep is > 1 and var steps)
+                Setbacks.Add(new Setback(run.Cluster.Now, steps, IsToZero: Weights[Depth] < 2 * DepthPerStep));
             run.Stepped(this);
             if (IsPreempted)
                 return;

@@ -106,9 +106,10 @@ public sealed class TrainingSimulationTests
     [InlineData(1000)]
     public void The_final_merge_waits_for_the_slowest_and_gives_every_worker_the_mean(double slowdown)
     {
-        // Without exchanges, each model depends only on its own steps.
+        // Without exchanges, each model depends only on its own steps. Without copies, the slowest is not left out as stale.
         Model[] models = Models(5, optimum: i => 10 * i);
-        var settings = new TrainingSettings { Options = Gossip with { FetchProbability = 0 }, Speeds = [1 / slowdown] };
+        DpwaOptions apart = Gossip with { FetchProbability = 0, Bootstrap = BootstrapSource.None };
+        var settings = new TrainingSettings { Options = apart, Speeds = [1 / slowdown] };
         TrainingSimulation simulation = Simulation(settings, models);
         simulation.Advance(20);
         TimeSpan trained = simulation.Time;

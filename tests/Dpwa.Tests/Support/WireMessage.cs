@@ -15,7 +15,7 @@ internal readonly record struct WireMessage
     /// <summary>The size of an acceptance whose ledger is empty. A snapshot's is one byte less.</summary>
     public const int ModelSize = Envelope.Size + RunHeaderSize + 1 + InfoSize + 2 + Envelope.ChecksumSize;
 
-    public const int RunHeaderSize = 49, InfoSize = 60;
+    public const int RunHeaderSize = 49, InfoSize = 58;
 
     // The envelope.
     public MessageType Type { get; init; }

@@ -77,8 +77,8 @@ internal sealed class ModelSwap(
             var accepted = Acceptance.Read(call, ledger);
             RunHeader.RequireModel(call, replica.Layout);
             _active.Accepted(call);
-            return await SwapAsync(call, new(accepted.Counterpart), own, new(accepted.Model, ledger), began, isOwn: true)
-                .ConfigureAwait(false);
+            ExchangePlan plan = comparison.PlanOf(accepted.Counterpart, own.Ledger, ledger);
+            return await SwapAsync(call, plan, own, new Offer(accepted.Model, ledger), began, isOwn: true).ConfigureAwait(false);
         }
         finally
         {
@@ -124,7 +124,7 @@ internal sealed class ModelSwap(
             ExchangeAction action = comparison.Decide(own.Version, own.Ledger, offer.Model, ledger);
             TimeSpan began = context.Now;
             call.Answer(new Acceptance(action, info, own.Ledger));
-            await SwapAsync(call, new(action), own, offer, began, isOwn: false).ConfigureAwait(false);
+            await SwapAsync(call, comparison.PlanOf(action, own.Ledger, ledger), own, offer, began, isOwn: false).ConfigureAwait(false);
         }
         finally
         {
@@ -150,11 +150,11 @@ internal sealed class ModelSwap(
         catch (TransportException) when (context.Now - began > context.Deadline / 2)
         {
             // A transfer lasts this long only if it makes progress. On a very slow link, no swap ends in another way.
-            times.Add(call.Message.Sender, context.Now - began, roundTrip: TimeSpan.Zero);
+            RecordDuration(call, began, roundTrip: TimeSpan.Zero);
             throw;
         }
 
-        times.Add(call.Message.Sender, context.Now - began, call.Record?.Estimate.RoundTrip ?? TimeSpan.Zero);
+        RecordDuration(call, began, call.Record?.Estimate.RoundTrip ?? TimeSpan.Zero);
         if (isOwn)
             policies.Exchanged(context.Now - began);
         if (failure.Exists)
@@ -186,13 +186,19 @@ internal sealed class ModelSwap(
         return memory ?? throw call.Abort(SnapshotClient.NoMemory(call.PeerName));
     }
 
+    private void RecordDuration(ICall call, TimeSpan began, TimeSpan roundTrip)
+    {
+        TimeSpan duration = context.Now - began;
+        times.Add(call.Message.Sender, duration, roundTrip);
+        call.Record?.SwapSeconds = (float)duration.TotalSeconds;
+    }
+
     /// <summary>Reports an exchange to the policies, and its result to the training thread.</summary>
     private void Note(ICall call, in ModelInfo theirs, in ExchangePlan plan, in CommitResult result, TimeSpan began, bool isOwn)
     {
         if (result.Outcome is CommitOutcome.Rejected or CommitOutcome.AppliedToOutlier)
             policies.Disturbed();
         call.Record?.MetInStep = history.Step;
-        call.Record?.SwapSeconds = (float)(context.Now - began).TotalSeconds;
         if (result.IsApplied)
         {
             policies.Averaged(theirs, call.Record?.Estimate.Step);

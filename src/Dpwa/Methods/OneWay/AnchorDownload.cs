@@ -289,7 +289,7 @@ internal sealed class AnchorDownload(
         // The last fragments lack what the source has missed, even if this worker has received it.
         if (_ledger.Plan == model.Ledger.Plan)
             _ledger.Gaps.UnionWith(model.Ledger.Gaps);
-        _discarded = DiscardedSteps.Of(history.LiveLedger(new()), _ledger);
+        _discarded = DiscardedSteps.Of(history.LiveLedger(new Ledger()), _ledger);
         Response<ModelInfo> result = transfer.Adopt(isShared ? model with { Ledger = _ledger } : model);
         if (!result.IsSuccess)
             return result;

@@ -58,6 +58,9 @@ internal sealed class OneWayHost(
         }
     }
 
+    /// <remarks>A third of the weights also takes this long on a fast link, if the worker has a backlog.</remarks>
+    public int UnsentStepsAtFault => Math.Max(UnsentSteps, PeerPresence.StepsToMix / 3 + 1);
+
     /// <summary>Takes over the model's device, and opens the streams of this run. Does nothing while they are open.</summary>
     public void Open()
     {

@@ -86,7 +86,7 @@ internal sealed class PacketReceiver(
                 copies.Applied(neighbors);
             history.Received(theirs, ledger, runner.Workers);
             policies.Averaged(theirs, peerStep: null);
-            results.Received(theirs, bytes);
+            results.AddPacket(theirs, bytes);
             context.Peers.Record(theirs.Sender)?.MetInStep = history.Step;
         }
 

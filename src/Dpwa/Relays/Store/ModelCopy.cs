@@ -44,7 +44,7 @@ internal sealed class ModelCopy
 
     public bool IsComplete => Replica.Newest is not null;
 
-    public Ledger Ledger => History.SharedLedger(new());
+    public Ledger Ledger => History.SharedLedger(new Ledger());
 
     public ModelOffer Offer
     {

@@ -20,7 +20,11 @@ internal sealed class CheckpointTarget : FuzzTarget
         new TensorInfo("größe", [1], ElementType.BFloat16, TensorRole.Parameter),
     ]);
 
-    private readonly string _path = Path.Combine(Path.GetTempPath(), $"dpwa-fuzz-{Environment.ProcessId}.safetensors");
+    /// <summary>A load looks at the neighbors of a file, and at those of a numbered folder. So the file lies two folders deep.</summary>
+    private static readonly string Root = Path.Combine(Path.GetTempPath(), $"dpwa-fuzz-{Environment.ProcessId}");
+    private static readonly string Subfolder = Path.Combine(Root, "checkpoints");
+
+    private readonly string _path = Path.Combine(Subfolder, "model.safetensors");
     private ArrayModel _model = new(Layout);
     private DpwaConnection? _worker;
 
@@ -61,19 +65,21 @@ internal sealed class CheckpointTarget : FuzzTarget
 
     public override IEnumerable<byte[]> Seeds()
     {
+        Directory.CreateDirectory(Subfolder);
         var model = new ArrayModel(Layout);
         using var worker = new DpwaConnection("w1", Options, model);
         DpwaCheckpoint.Save(_path, worker, new Dictionary<string, string>(StringComparer.Ordinal) { ["epoch"] = "3", ["größe"] = "\"\n" });
         byte[] whole = File.ReadAllBytes(_path);
         CheckpointFile.Write(_path, LiveTensor.Of(model), []);
         byte[] bare = File.ReadAllBytes(_path);
-        File.Delete(_path);
+        Directory.Delete(Root, recursive: true);
         return [whole, bare];
     }
 
     public override bool Check(byte[] input)
     {
         _worker ??= new DpwaConnection("w1", Options, _model);
+        Directory.CreateDirectory(Subfolder);
         File.WriteAllBytes(_path, input);
         try
         {
@@ -81,7 +87,7 @@ internal sealed class CheckpointTarget : FuzzTarget
         }
         finally
         {
-            File.Delete(_path);
+            Directory.Delete(Root, recursive: true);
         }
     }
 

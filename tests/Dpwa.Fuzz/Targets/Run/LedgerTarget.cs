@@ -10,7 +10,7 @@ namespace Dpwa.Fuzz.Targets.Run;
 /// </summary>
 internal sealed class LedgerTarget : FuzzTarget
 {
-    private const int ModelInfoSize = 60;
+    private const int ModelInfoSize = 58;
 
     public override string Name => "ledgers";
 
