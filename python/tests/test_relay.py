@@ -1,6 +1,6 @@
 """``dpwa relay --keep`` and ``dpwa pull`` with an unchanged LoRA program.
 
-KeeperTests.cs tests the rules.
+ModelStoreTests.cs tests the rules.
 """
 
 import os

@@ -14,6 +14,8 @@ from test_relay import Machines
 from torch import nn
 from torch.utils.data import DataLoader
 
+import dpwa
+
 CONTINUES = "To continue the run, resume from its last checkpoint."
 STEPS = 60
 DATA = [{"labels": number} for number in range(STEPS)]
@@ -65,7 +67,7 @@ def with_trainer(callbacks, resumes=False, output_dir="../out", **options):
     return trainer.dpwa.summary
 
 
-def with_lightning(**options):
+def with_lightning(ckpt_path=None, **options):
     import lightning as L
 
     from dpwa.lightning import DpwaStrategy
@@ -92,7 +94,7 @@ def with_lightning(**options):
         enable_progress_bar=False,
         **options,
     )
-    trainer.fit(Module(), DataLoader(DATA[:2]))
+    trainer.fit(Module(), DataLoader(DATA[:2]), ckpt_path=ckpt_path)
     return strategy.training.summary
 
 
@@ -129,6 +131,27 @@ class Causes(InFolder):
 
         self.assert_stopped(with_lightning(callbacks=[impatient]), can_continue=False)
         self.assert_stopped(with_lightning(callbacks=others), can_continue=True)
+
+
+def resume_without_time_left(me, seconds):
+    import lightning as L
+
+    state = dict(epoch=0, global_step=0, callbacks={"Timer": {"time_elapsed": {"train": seconds}}})
+    weights = {f"net.{name}": value for name, value in Net().state_dict().items()}
+    state |= {"state_dict": weights, "pytorch-lightning_version": L.__version__}
+    torch.save(state, "last.ckpt")
+    try:
+        with_lightning(ckpt_path="last.ckpt", max_time={"seconds": seconds})
+    except dpwa.ConfigurationError as error:
+        return str(error)
+
+
+@needs("lightning")
+class Requeue(InFolder):
+    @markers.versions
+    def test_a_checkpoint_that_has_used_up_max_time_is_refused(self):
+        (error,) = self.team(2).run(resume_without_time_left, 60)
+        self.assertIn("trained for 60 s, which has used up max_time", error)
 
 
 @markers.slow

@@ -19,14 +19,23 @@ internal sealed class RelayCatchUp(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaHistory history, ModelComparison comparison,
     WorkerPolicies policies, RunAdmission admission, RendezvousSessions relays)
 {
+    /// <summary>The pause before the relay is asked again. It is busy for a moment whenever it loads or replaces its model.</summary>
+    private static readonly TimeSpan RetryPause = TimeSpan.FromSeconds(1);
+
+    private long _nextAttemptTicks;
+
     /// <summary>The time before which the relay is not asked again. A copy may be under way, or may have failed.</summary>
-    private TimeSpan _nextAttemptAt;
+    private TimeSpan NextAttemptAt
+    {
+        get => TimeSpan.FromTicks(Volatile.Read(ref _nextAttemptTicks));
+        set => Volatile.Write(ref _nextAttemptTicks, value.Ticks);
+    }
 
     /// <summary>Starts a copy in the background if this worker's model is stale. The training thread calls it in each step.</summary>
     /// <param name="method">The method, which copies the model.</param>
     public void Check(ICatchUp method)
     {
-        if (relays.BestModel is not { } kept || kept.Run != heartbeats.Id.Number || context.Now < _nextAttemptAt)
+        if (relays.BestModel is not { } kept || kept.Run != heartbeats.Id.Number || context.Now < NextAttemptAt)
             return;
 
         // Weights that the program has just loaded are kept apart from the relay's, as from those of peers.
@@ -39,11 +48,13 @@ internal sealed class RelayCatchUp(
         if (context.Peers.Relay is not { Keeps: true, Record: var relay })
             return;
 
-        _nextAttemptAt = context.Now + context.Deadline;
+        NextAttemptAt = context.Now + context.Deadline;
         context.RunInBackground(async () =>
         {
             (_, Manifest? manifest) = await Manifest.FetchAsync(transport, relay).ConfigureAwait(false);
-            if (manifest is not null && admission.IsSameRun(manifest))
+            if (manifest is null)
+                NextAttemptAt = context.Now + RetryPause;
+            else if (admission.IsSameRun(manifest))
                 method.CatchUpFrom(relay);
         });
     }

@@ -27,6 +27,19 @@ public sealed class CatchUpTests
         Assert.InRange(workers.Sum(worker => worker.StepsTaken) / (4.0 * fleet.Steps), 1.1, 1.35);
     }
 
+    [Fact]
+    public void If_the_first_request_fails_the_relay_is_soon_asked_again()
+    {
+        using var fleet = new RelayedFleet(workers: 4);
+        PollingWorker[] workers = TrainApart(fleet, home => home with { ExchangeDeadline = TimeSpan.FromMinutes(10) });
+        Array.ForEach(workers[..Home], worker => fleet.Cluster.Kill(worker.Rank, silently: true));
+        fleet.RunUntil(() => workers[Home].Dpwa.Worker.Parts.Relays!.BestModel?.Progress.Amount > 1000);
+        fleet.Partitions.Add(new(Home, Home, fleet.Cluster.Now, fleet.Cluster.Now + TimeSpan.FromSeconds(10)));
+        fleet.RunUntil(() => workers[Home].HasTrained);
+
+        Assert.Single(fleet.Logs.Of(nameof(LogMessages.WorkDiscarded)));
+    }
+
     [Theory]
     [InlineData("sparse")]
     [InlineData("ad-psgd")]

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Callable
 
 from ..._frameworks import Moment, require_members
+from ..._native.engine import ConfigurationError
 from ...training import Training
 from ..session import LoopEnd, Session
 from . import internals, package
@@ -83,6 +84,23 @@ class Fit:
         return self._session.training.is_main_worker
 
     # The start.
+
+    def require_time_left(self) -> None:
+        """Fails if the checkpoint has used up ``max_time``.
+
+        Lightning would skip the training, so each worker would go on as if it had the final model.
+        """
+        trainer = self._trainer
+        if not self._session.has_peers or trainer.min_epochs or trainer.min_steps:
+            return
+        timers: list[Any] = [c for c in trainer.callbacks if "Timer" in package.class_names(c)]
+        for timer in timers:
+            remaining = timer.time_remaining()
+            if remaining is not None and remaining <= 0:
+                raise ConfigurationError(
+                    f"Cannot resume: the checkpoint has trained for {timer.time_elapsed():.0f} s, "
+                    "which has used up max_time. Lightning counts it across all jobs, so raise it."
+                )
 
     def suspend_limits(self) -> None:
         """Lets the plan alone decide whether a Trainer that resumes has anything left to train.

@@ -117,6 +117,7 @@ class DpwaStrategy(LateBase):
         self._last_fit = None  # the setup runs the program's hooks, and may fail
         sharding = set_up_sharding(trainer, self._session, super().setup)
         self._last_fit = Fit(trainer, self._session, make_plan(trainer, start, sharding))
+        self._last_fit.require_time_left()
         self._last_fit.suspend_limits()
 
     def process_dataloader(self, dataloader: Iterable[object]) -> Iterable[object]:
