@@ -203,7 +203,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         103,
         LogLevel.Warning,
-        "{Worker} is back after training apart from {Peer}, and continues from that model, which has more work. The {Steps:N0} steps "
+        "{Worker} is back after training apart from {Peer}, and continues from that model, which has more steps. The {Steps:N0} steps "
             + "that only its own model had are {Fate}.")]
     public static partial void WorkDiscarded(this ILogger logger, string worker, string peer, long steps, string fate);
 

@@ -172,13 +172,12 @@ internal static class Reconciler
     /// <summary>Returns the gap up to which the loser goes on: the normal lag, plus what a copy would cost.</summary>
     private static double ToleranceFor(in ModelHistory winner, in ModelHistory loser, in Situation at)
     {
-        long discarded = loser.Ledger.StepsUnknownTo(winner.Ledger);
         double lag = AllowedLag(winner.Ledger, loser.Ledger, at);
 
         // With sparse gossip, the steps during a download are discarded too. The final merge has none.
         bool isSparse = at.Method == MethodKind.Sparse;
         double costOfDownload = isSparse && at.Occasion != Occasion.FinalMerge ? at.StepsPerTransfer : 0;
-        double costOfDiscard = Math.Min(DiscardWeight * WorkersIn(at) * discarded, MaxCostOfDiscard(winner, loser, at));
+        double costOfDiscard = Math.Min(CostOfDiscard(winner, loser, at), MaxCostOfDiscard(winner, loser, at));
 
         // A fresh copy has aged during its transfer, and its first exchanges take as long.
         double graceOfCopy = MissedExchanges * loser.Grace;
@@ -204,6 +203,15 @@ internal static class Reconciler
         if (isFinalMerge && loser.IsComplete)
             return StalenessBound(at) + LagOfSwaps(at);
         return at.Method == MethodKind.AnyLag && !isFinalMerge ? double.PositiveInfinity : StalenessBound(at);
+    }
+
+    private static double CostOfDiscard(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    {
+        // After an outage, the first peer to average with the returning worker seems far ahead of those that have trained just as long.
+        bool hasTrainedAsLong = Math.Abs(winner.Version.Clock - loser.Version.Clock) < FewSteps && loser.Version.Clock > FewSteps;
+        if (at.Occasion == Occasion.Exchange && hasTrainedAsLong)
+            return double.PositiveInfinity;
+        return DiscardWeight * WorkersIn(at) * loser.Ledger.StepsUnknownTo(winner.Ledger);
     }
 
     /// <summary>Returns how much the loser's own steps may add to the tolerance.</summary>

@@ -34,11 +34,7 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
     {
         var ownHistory = new ModelHistory(own, ownLedger) { Grace = history.Grace };
         var peerHistory = new ModelHistory(theirs.Version, theirLedger) { Grace = theirs.Grace };
-        Situation at = SituationOfSwap;
-
-        // The steps of a worker that has returned can arrive before its heartbeat.
-        int workers = Math.Max(at.LiveWorkers, Math.Max(ownLedger.Contributors, theirLedger.Contributors));
-        return Reconciler.Decide(ownHistory, peerHistory, at with { LiveWorkers = workers });
+        return Reconciler.Decide(ownHistory, peerHistory, SituationOfSwap);
     }
 
     /// <summary>Returns the plan for an action that has been agreed on.</summary>

@@ -53,7 +53,7 @@ public sealed class RankTests
         _second.Host.Freeze(false);
         _cluster.Run(AWhile);
 
-        Assert.Equal([_second], new[] { _first, _second, _third }.Where(machine => machine.ModelStore.Lost.IsCompleted));
+        Assert.Equal([_second], new[] { _first, _second, _third }.Where(machine => machine.LeaseKeeper.Lost.IsCompleted));
     }
 
     [Fact]
@@ -78,7 +78,7 @@ public sealed class RankTests
         _cluster.Kill(Server);
 
         RankAction end = isComplete ? RankAction.Complete : RankAction.Stop;
-        Task report = Start(() => _first.ModelStore.ReportEndAsync(end, _first.Said.Add, default));
+        Task report = Start(() => _first.LeaseKeeper.ReportEndAsync(end, _first.Said.Add, default));
         _cluster.Run(AWhile);
         Assert.Contains("to tell the relay that the run has ended", _first.Said[^1]);
         StartRelay();
@@ -98,7 +98,7 @@ public sealed class RankTests
         Task<int> joining = Join(_first, renewalsFail: true);
         _cluster.Run(AWhile);
 
-        Assert.Null(Assert.Single(_first.ModelStore.Replies).Answer);
+        Assert.Null(Assert.Single(_first.LeaseKeeper.Replies).Answer);
         Assert.StartsWith(expected, Assert.Single(_first.Said));
         Assert.Equal(!isGathering, joining.IsCompleted);
     }

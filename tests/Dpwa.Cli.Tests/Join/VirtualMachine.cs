@@ -12,18 +12,18 @@ internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, Work
     /// <summary>The messages for the user.</summary>
     public List<string> Said { get; } = [];
 
-    public LeaseKeeper ModelStore { get; private set; } = null!;
+    public LeaseKeeper LeaseKeeper { get; private set; } = null!;
 
     /// <summary>Returns its rank when the machine would start its worker.</summary>
     /// <param name="renewalsFail">true to renew the lease in the name of another cluster, which the run rejects.</param>
     public async Task<int> JoinAsync(bool renewalsFail)
     {
         var search = new RankSearch(Contacts(options.Cluster), wait: null, Said.Add);
-        ModelStore = new(Contacts(renewalsFail ? "another" : options.Cluster));
-        ModelStore.Add(await search.AcquireAsync(earlier: null, wanted: null));
-        await Gathering.WaitAsync(ModelStore, options.Discovery!.Gossip!.Value, wait: null, search.IsGathering, Said.Add, default);
-        ModelStore.Start();
-        return ModelStore.Leases[0].Rank;
+        LeaseKeeper = new(Contacts(renewalsFail ? "another" : options.Cluster));
+        LeaseKeeper.Add(await search.AcquireAsync(earlier: null, wanted: null));
+        await Gathering.WaitAsync(LeaseKeeper, options.Discovery!.Gossip!.Value, wait: null, search.IsGathering, Said.Add, default);
+        LeaseKeeper.Start();
+        return LeaseKeeper.Leases[0].Rank;
     }
 
     private RunContacts Contacts(string cluster) =>

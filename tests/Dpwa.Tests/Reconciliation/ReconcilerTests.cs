@@ -96,6 +96,16 @@ public class ReconcilerTests
         AssertVerdict(Average, Model(100, 100) with { Grace = 168 }, Model(100, 900), Swap);
     }
 
+    [Theory]
+    [InlineData(291, false)]
+    [InlineData(290, true)]
+    public void A_peer_that_has_trained_as_long_only_lacks_the_steps_of_a_worker_that_has_returned(double clock, bool copies)
+    {
+        ModelHistory healthy = Model(100, 300, 300) with { Version = new ModelVersion { Clock = clock } };
+        ModelHistory first = Model(300, 300, 300) with { Version = new ModelVersion { Clock = 300 } };
+        AssertVerdict(copies ? Adopt : Average, healthy, first, Swap);
+    }
+
     [Fact]
     public void The_original_method_copies_only_if_the_models_have_never_met()
     {

@@ -21,6 +21,7 @@ public class RunScenarioTests
     [InlineData("own data, faults", 1080015)]
     [InlineData("relay down", 1080017)]
     [InlineData("offline", 1080047)]
+    [InlineData("offline, own data", 1080050)]
     [InlineData("unequal", 910027)]
     [InlineData("broken connections", 910027)]
     [InlineData("slow join", 910001)]
