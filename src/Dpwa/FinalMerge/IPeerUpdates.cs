@@ -24,8 +24,8 @@ internal interface IPeerUpdates
     /// <summary>Stops taking the peers' updates. The shared state is final as soon as <see cref="IsExchanging"/> is false.</summary>
     void StopUpdates();
 
-    /// <summary>Takes the peers' updates again after a final merge. A one-way method cannot do that before its next step.</summary>
-    void ResumeUpdates()
+    /// <summary>Drops what has arrived since a final merge. The next step then takes the peers' updates again.</summary>
+    void DropLateUpdates()
     {
     }
 }

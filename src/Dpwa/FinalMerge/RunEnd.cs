@@ -92,8 +92,8 @@ internal sealed class RunEnd(
     /// <inheritdoc cref="SaverFilter.GiveUpOn"/>
     public void GiveUpOn(WorkerEntry saver) => _filter.GiveUpOn(saver);
 
-    /// <inheritdoc cref="IPeerUpdates.ResumeUpdates"/>
-    public void ResumeUpdates() => method.ResumeUpdates();
+    /// <inheritdoc cref="IPeerUpdates.DropLateUpdates"/>
+    public void DropLateUpdates() => method.DropLateUpdates();
 
     /// <summary>Moves this worker to its next stage, and returns that. A successor announces the model that it has accepted.</summary>
     public RunStage Apply(EndEvent happened, MergeView? view = null)

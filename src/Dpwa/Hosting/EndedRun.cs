@@ -72,6 +72,9 @@ internal sealed class EndedRun
     /// <summary>Whether this worker has kept its own weights, but now replaces the saver, or follows it into another run.</summary>
     public bool NeedsFinalModel => !Result.HasFinalModel && Saving is { } saving && (saving.Saves || saving.GoesOn);
 
+    /// <summary>Whether a later job may continue the run. A worker that has missed the end knows that only from its peers.</summary>
+    public bool IsUnfinished => Result.Summary.Outcome == RunOutcome.AlreadyEnded ? _watch.KnowsOfSuspension : !Result.Summary.IsFinal;
+
     private Saving? Saving => Result.Saving;
 
     private bool HasLingeredLong => _context.Now > _endedAt + _context.Options.Timeout;
@@ -240,7 +243,7 @@ internal sealed class EndedRun
     private bool TryTellLauncher()
     {
         _context.Options.HeldRank?.Report(Result.Summary.IsFinal ? Result.Summary : null);
-        return _start.Launcher?.TryWriteSummary(_heartbeats.Id.Value, _context.Name, Result) is true;
+        return _start.Launcher?.TryWriteSummary(_heartbeats.Id.Value, _context.Name, Result, IsUnfinished) is true;
     }
 
     private bool Block(Func<bool> holds, TimeSpan limit) => WatchAsync(_waiter.Block, holds, limit).AsTask().Result;

@@ -48,7 +48,7 @@ internal sealed class RunSessions
         next.LastSaver = ended.OtherSaver;
         _current = next;
         next.State = new WorkerState.Starting();
-        ended.End.ResumeUpdates();
+        ended.End.DropLateUpdates();
     }
 
     private DataCheck NewDataCheck() => new(_context, _heartbeats, _history);

@@ -64,7 +64,12 @@ internal static class WorkerReports
     public static bool HasMark(this StateStore reports, string worker, WorkerMark mark) => reports.Has(NameOf(worker, mark));
 
     /// <summary>Writes or replaces a worker's summary. Returns false if that fails.</summary>
-    public static bool TryWriteSummary(this StateStore reports, uint run, string worker, MergeResult result)
+    /// <param name="reports">The launcher's folder.</param>
+    /// <param name="run">The ID of the run.</param>
+    /// <param name="worker">The name of the worker.</param>
+    /// <param name="result">The result of its final merge.</param>
+    /// <param name="isUnfinished">See <see cref="WorkerMark.Unfinished"/>.</param>
+    public static bool TryWriteSummary(this StateStore reports, uint run, string worker, MergeResult result, bool isUnfinished)
     {
         RunSummary summary = result.Summary;
         string text = $"{summary}".Replace("This worker", worker, StringComparison.Ordinal);
@@ -73,7 +78,7 @@ internal static class WorkerReports
             reports.TryWrite(NameOf(worker, WorkerMark.Ended), $"{summary.Outcome}");
         else
             reports.Unmark(worker, WorkerMark.Ended);
-        if (!summary.IsFinal && summary.Outcome != RunOutcome.AlreadyEnded)
+        if (isUnfinished)
             reports.Mark(worker, WorkerMark.Unfinished);
         else
             reports.Unmark(worker, WorkerMark.Unfinished);

@@ -88,9 +88,6 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         return context.Options.Policies.ExperimentCheck && differences.AreIncompatible(context.Options.HasToken, heartbeats.Id.Number);
     }
 
-    /// <summary>Returns true if a manifest comes from a live worker whose experiment is incompatible; otherwise, false.</summary>
-    public bool ConflictsWithLivePeer(Manifest run) => !run.IsOrphaned && ConflictsWith(run);
-
     /// <summary>Returns why this worker must not join a run; null if it may.</summary>
     public string? RefusalBy(Manifest run)
     {

@@ -14,6 +14,9 @@ internal readonly record struct JoiningWorker(ModelInfo Model, Situation Situati
     /// <summary>The steps of all workers in its plan; null if they are not known.</summary>
     public long? PlannedSteps { get; init; }
 
+    /// <summary>The time since the join began.</summary>
+    public TimeSpan Elapsed { get; init; }
+
     /// <summary>The time for which the saver of its last run has not responded.</summary>
     public TimeSpan SilenceOfSaver { get; init; }
 
@@ -46,7 +49,7 @@ internal static class JoinRules
         JoinSource? saver = sources.FirstOrDefault(source => source.Kind == SourceKind.Saver);
         JoinSource[] peers = [.. sources.Where(source => source.Kind == SourceKind.Peer)];
         JoinSource? relay = sources.FirstOrDefault(source => source.Kind == SourceKind.Relay);
-        return WithSaver(own, saver, idle)
+        return WithSaver(own, saver)
             ?? WithPeers(own, peers, idle)
             ?? WithRelay(own, relay, IsAnyAhead(own.Model, peers), idle)
             ?? new JoinStep.KeepOwn();
@@ -57,7 +60,7 @@ internal static class JoinRules
         sources.Any(source => source.Model is { } model && LeadOf(model, own) > 0);
 
     /// <summary>The training continues from the saved weights, whatever their steps.</summary>
-    private static JoinStep? WithSaver(in JoiningWorker own, JoinSource? saver, TimeSpan idle)
+    private static JoinStep? WithSaver(in JoiningWorker own, JoinSource? saver)
     {
         if (saver is null)
             return null;
@@ -65,7 +68,7 @@ internal static class JoinRules
             return new JoinStep.KeepOwn();
 
         DpwaOptions options = own.Situation.Options;
-        if (idle >= MaxWaitForSaver || own.SilenceOfSaver >= options.Timeout + options.OutageTimeout)
+        if (own.Elapsed >= MaxWaitForSaver || own.SilenceOfSaver >= options.Timeout + options.OutageTimeout)
             return new JoinStep.GiveUpOn(SourceKind.Saver);
         if (saver.Model is not { } model)
             return new JoinStep.Ask(saver);

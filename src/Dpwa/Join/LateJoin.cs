@@ -17,6 +17,7 @@ internal sealed class LateJoin(
     RunEntry entry, RunAdmission admission, JoinCopier copier)
 {
     private readonly List<JoinSource> _sources = [];
+    private readonly TimeSpan _beganAt = context.Now;
 
     /// <summary>The time at which the saver has last responded, or else at which the join began.</summary>
     private TimeSpan _heardSaverAt = context.Now;
@@ -86,7 +87,7 @@ internal sealed class LateJoin(
         if (probe.Found is not { } found)
             return null;
 
-        Compatibility verdict = admission.Admit(found);
+        Compatibility verdict = admission.Admit(found, isFurthest: true);
         if (verdict is Compatibility.Fits && !found.IsOrphaned)
         {
             // This worker takes over the counts and the history of a live run even if it copies no model.
@@ -109,6 +110,7 @@ internal sealed class LateJoin(
     private JoiningWorker Describe(TimeSpan timeout, bool isOptional) => new(history.Info, comparison.Situation, timeout, isOptional)
     {
         PlannedSteps = PlannedSteps,
+        Elapsed = context.Now - _beganAt,
         SilenceOfSaver = context.Now - _heardSaverAt,
         OnlyRelayHasModel = heartbeats.Id.Number <= 1 && heartbeats.View.Trainers <= 1 && RelayHasModel(),
         RelayTimeout = context.Options.OutageTimeout + context.Deadline,

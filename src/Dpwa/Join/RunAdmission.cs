@@ -29,7 +29,11 @@ internal sealed class RunAdmission(WorkerContext context, Heartbeats heartbeats,
     public const int MinLead = 20;
 
     /// <summary>Compares a run with this worker's training, model, plan and experiment. It changes nothing.</summary>
-    public Compatibility Check(Manifest run)
+    /// <param name="run">The run.</param>
+    /// <param name="isFurthest">
+    /// true for the run that the <see cref="PeerProbe"/> has found. Other sources may have their fingerprints from a rejected worker.
+    /// </param>
+    public Compatibility Check(Manifest run, bool isFurthest = false)
     {
         // A program can train several times, and the relay may keep an earlier or a later one of its runs.
         if (heartbeats.Id.HasOtherNumberThan(run.Header.Run))
@@ -37,7 +41,8 @@ internal sealed class RunAdmission(WorkerContext context, Heartbeats heartbeats,
 
         // Live workers reject one that does not fit them, or give up themselves.
         RefusalReason? conflict = heartbeats.Header.ConflictWith(run.Header);
-        if (!run.IsOrphaned && (conflict is not null || IsOfRival(run)))
+        bool isOfRival = entry.Experiment.ConflictsWith(run) && !(isFurthest && MustYieldTo(run));
+        if (!run.IsOrphaned && (conflict is not null || isOfRival))
             return new Compatibility.Unrelated("belongs to another experiment");
 
         if (conflict is not null)
@@ -51,9 +56,9 @@ internal sealed class RunAdmission(WorkerContext context, Heartbeats heartbeats,
     }
 
     /// <summary>Like <see cref="Check"/>, and takes over the fingerprints of a run that fits.</summary>
-    public Compatibility Admit(Manifest run)
+    public Compatibility Admit(Manifest run, bool isFurthest = false)
     {
-        Compatibility verdict = Check(run);
+        Compatibility verdict = Check(run, isFurthest);
         if (verdict is Compatibility.Fits)
             entry.Experiment.Accept(run.Run.Fingerprints, isLive: !run.IsOrphaned);
         else if (heartbeats.Id.HasOtherNumberThan(run.Header.Run) && heartbeats.Id.Precedes(run.Header.Run))
@@ -88,17 +93,17 @@ internal sealed class RunAdmission(WorkerContext context, Heartbeats heartbeats,
             + $"{RollbackCheck.Remedy}. To continue this run, load its newest checkpoint";
     }
 
-    /// <summary>Returns true if a run has the other experiment of a live peer, which may well be the one that has to give up.</summary>
-    private bool IsOfRival(Manifest run)
+    /// <summary>Returns true if a live run of another experiment refuses this worker; false if it may have to give up itself.</summary>
+    private bool MustYieldTo(Manifest run)
     {
-        if (run.Offer.IsFinal || !entry.Experiment.ConflictsWithLivePeer(run))
-            return false;
-
-        // A rival that trains would have rejected this worker already, if it had the right to.
-        if (heartbeats.Experiments.HasMetTrainingRival)
+        if (run.Offer.IsFinal)
             return true;
 
+        // A rival that trains would have rejected this worker already, if it had the right to.
+        if (heartbeats.Experiments.HasMetTrainingRival || entry.Experiment.HasCheckpoint)
+            return false;
+
         // A rival that is far ahead before its first step continues the run, so a worker that would begin anew yields to it.
-        return entry.Experiment.HasCheckpoint || run.Offer.Progress.LeadOver(ModelProgress.OfSteps(history.ContainedSteps)) < MinLead;
+        return run.Offer.Progress.LeadOver(ModelProgress.OfSteps(history.ContainedSteps)) >= MinLead;
     }
 }

@@ -1,6 +1,7 @@
 using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Membership;
+using Dpwa.Peers;
 using Dpwa.Relays;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
@@ -25,6 +26,9 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
 
     private readonly Lock _lock = new();
     private readonly RankLeases _leases = new(context.Peers.WorkerCount, LeaseTime, isNew);
+
+    /// <summary>The worker processes of the job that was suspended last.</summary>
+    private ulong[] _suspendedIncarnations = [];
 
     /// <inheritdoc cref="RankAnswer.IsGathering"/>
     public bool IsGathering { get; init; }
@@ -110,13 +114,31 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
         if (reportsEnd && !hadEnded)
             Ended?.Invoke(request);
         if (request.Action == RankAction.Suspend)
-            SuspendedBy = request.Rank;
+            ReportSuspension(request.Rank!.Value);
         if (request.Action == RankAction.Interrupt)
             Interrupted?.Invoke();
         bool hasModel = Saved() is { Run: > 0 };
         answer = answer with { HasStarted = answer.HasStarted || hasModel || running.Count > 0, IsGathering = IsGathering };
         return call.AnswerAsync(answer with { HasModel = hasModel });
     }
+
+    /// <summary>Marks the run as suspended, unless a machine only repeats what another of the same job has reported.</summary>
+    /// <remarks>Each machine reports when its program exits. After a long evaluation, the next job may already be training.</remarks>
+    public void ReportSuspension(int rank)
+    {
+        ulong[] incarnations = [.. Enumerable.Range(0, context.Peers.WorkerCount).Select(IncarnationOf)];
+        lock (_lock)
+        {
+            if (incarnations[rank] != 0 && _suspendedIncarnations.Contains(incarnations[rank]))
+                return;
+            _suspendedIncarnations = incarnations;
+        }
+
+        SuspendedBy = rank;
+    }
+
+    /// <summary>Returns the incarnation of a rank's latest worker; 0 if this side has met none.</summary>
+    private ulong IncarnationOf(int rank) => context.Peers.Record(NameHash.Of(WorkerNames.NameOf(rank)))?.Incarnation ?? 0;
 
     /// <summary>A relay serves one run at a time. Returns the name of the run that keeps this one from starting, or null.</summary>
     private string? FindOccupant(in RankRequest request)

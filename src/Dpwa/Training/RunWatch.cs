@@ -48,6 +48,10 @@ internal sealed class RunWatch(
     /// <inheritdoc cref="EndMarkers.IsSuspended"/>
     public bool IsMarkedSuspended => _markers.IsSuspended;
 
+    /// <summary>Whether a peer's stop request or its marker says that this run is only suspended.</summary>
+    public bool KnowsOfSuspension =>
+        heartbeats.View.Stop is { Suspends: true } || _markers.SaverOfSuspended(heartbeats.Id.Value) is not null;
+
     private string? EndedByAtRelay
     {
         get

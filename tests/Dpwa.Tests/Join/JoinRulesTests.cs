@@ -63,7 +63,8 @@ public class JoinRulesTests
     public void The_next_step_follows_from_the_sources(string worker, string sources, int idleSeconds, string expected)
     {
         JoinSource[] all = [.. sources.Split(", ", StringSplitOptions.RemoveEmptyEntries).Select(SourceOf)];
-        string step = JoinRules.Next(WorkerOf(worker), all, TimeSpan.FromSeconds(idleSeconds)) switch
+        var idle = TimeSpan.FromSeconds(idleSeconds);
+        string step = JoinRules.Next(WorkerOf(worker) with { Elapsed = idle }, all, idle) switch
         {
             JoinStep.Ask ask => $"ask {ask.Source.Id}",
             JoinStep.CopyFrom copy => $"copy {copy.Source.Id}",
@@ -73,6 +74,13 @@ public class JoinRulesTests
             _ => "keep",
         };
         Assert.Equal(expected, step);
+    }
+
+    [Fact]
+    public void A_saver_whose_copies_keep_breaking_off_is_given_up_although_parts_arrive()
+    {
+        JoiningWorker worker = WorkerOf("500") with { Elapsed = TimeSpan.FromMinutes(10) };
+        Assert.IsType<JoinStep.GiveUpOn>(JoinRules.Next(worker, [SourceOf("saver Broken", 0)], idle: TimeSpan.Zero));
     }
 
     private static JoiningWorker WorkerOf(string text)

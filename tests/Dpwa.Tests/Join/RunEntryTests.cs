@@ -47,6 +47,22 @@ public sealed class RunEntryTests
     }
 
     [Fact]
+    public void A_model_that_another_experiment_has_left_at_the_relay_does_not_refuse_a_worker_that_fits_its_peers()
+    {
+        using RelayedFleet fleet = Begun(isLive: false, workers: 3);
+        PollingWorker first = fleet.Start(0, options => options with { Bootstrap = BootstrapSource.None });
+        first.Dpwa.Worker.Entry.Experiment.Set([new Fingerprint(FingerprintKind.LearningRate, "rate", [0.2f])]);
+        fleet.RunUntil(() => first.StepsTaken > 3);
+        first.IsPaused = true;
+        fleet.Cluster.Run(RelayedFleet.Interval);
+
+        PollingWorker second = Enter(fleet, rank: 2, rate: 0.2f);
+
+        Assert.Null(second.Error);
+        Assert.Equal(0, second.FirstWeights![1]);
+    }
+
+    [Fact]
     public void The_summary_remembers_other_data_of_a_worker_that_the_saver_has_never_met()
     {
         using RelayedFleet fleet = Begun(isLive: false);
@@ -179,9 +195,9 @@ public sealed class RunEntryTests
         Assert.Equal((true, areStale), (next.Joined!.Value.HasModel, next.Joined.Value.HasStaleAverages));
     }
 
-    private static RelayedFleet Begun(bool isLive)
+    private static RelayedFleet Begun(bool isLive, int workers = 2)
     {
-        var fleet = new RelayedFleet(workers: 2);
+        var fleet = new RelayedFleet(workers);
         PollingWorker first = Enter(fleet, rank: 1);
         first.Dpwa.Worker.Entry.Publish(ProgramPart.History, "log");
         fleet.RunUntil(() => fleet.Saved.ContainedSteps > 300);

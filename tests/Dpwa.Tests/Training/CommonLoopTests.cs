@@ -111,6 +111,24 @@ public class CommonLoopTests
         }
     }
 
+    [Theory]
+    [InlineData("ad-psgd")]
+    [InlineData("sparse")]
+    [InlineData("gosgd")]
+    public void The_complete_model_of_the_last_plan_does_not_outrank_a_peer_that_is_far_into_the_next(string method)
+    {
+        using var training = new Scenario(2) { Options = new DpwaOptions { Method = method } };
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(20)));
+        training.RunLoops();
+
+        training.StartLoop(training[1], dpwa => dpwa.Steps(300));
+        training.RunUntil(() => training[1].Step > 300);
+        training.StartLoop(training[0], dpwa => dpwa.Steps(300));
+        training.RunLoops();
+
+        Assert.Equal(["w2", null], training.Workers.Select(worker => worker.Decisions.StateTransferSource));
+    }
+
     [Fact]
     public void A_new_process_begins_its_own_training_beside_one_that_has_ended()
     {

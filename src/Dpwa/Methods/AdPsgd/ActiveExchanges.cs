@@ -28,7 +28,9 @@ internal sealed class ActiveExchanges(WorkerContext context, WorkerPolicies poli
 
     private readonly Lock _lock = new();
     private readonly List<ActiveSwap> _all = new(capacity: 4);
-    private bool _accepts = true;
+    private volatile bool _accepts = true;
+
+    public bool IsAccepting => _accepts;
 
     public bool IsAnswering
     {

@@ -78,8 +78,13 @@ internal sealed class AdPsgdMethod : IMethod
 
     public void BeginStep(double loss)
     {
-        if (_replica.Newest is null)
+        // After a final merge, the shared state has the last plan's ledger. That is complete, and would outrank every peer's.
+        if (_replica.Newest is null || !Swaps.IsAccepting)
+        {
             _live.Sync();
+            Swaps.Accept(true);
+        }
+
         bool isLocalStep = !_steps.Begin();
         bool hasExchangedEarly = _earlyExchanges > 0;
         _earlyExchanges = 0;
@@ -137,9 +142,11 @@ internal sealed class AdPsgdMethod : IMethod
         return _live.Recovers && _replica.Newest is not null ? LastModel.KeepsGossiping : LastModel.NotFinite;
     }
 
-    public void StopUpdates() => Swaps.Accept(false);
-
-    public void ResumeUpdates() => Swaps.Accept(true);
+    public void StopUpdates()
+    {
+        Swaps.Accept(false);
+        _catchUp.Cancel();
+    }
 
     public ValueTask AnswerAsync(ICall call) =>
         call.Message.Type == MessageType.Offer ? Swaps.AnswerAsync(call) : MethodMismatch.RefuseAsync(call, Name);

@@ -47,6 +47,8 @@ internal sealed class ModelSwap(
     /// <inheritdoc/>
     public bool MayAskAgain => _active.IsFree;
 
+    public bool IsAccepting => _active.IsAccepting;
+
     /// <summary>Starts or stops accepting offers. Once it has stopped, <see cref="IsAnswering"/> cannot become true.</summary>
     public void Accept(bool accepts) => _active.Accept(accepts);
 

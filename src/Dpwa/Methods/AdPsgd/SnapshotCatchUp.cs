@@ -14,6 +14,7 @@ internal sealed class SnapshotCatchUp(
     WorkerContext context, ReplicaHistory history, ModelTransfer transfer, DecisionLog decisions, StepResults results, RunEntry entry)
 {
     private int _downloads;
+    private volatile bool _isCanceled;
 
     /// <summary>Whether a copy is under way. It ends soon after the worker's last step.</summary>
     public bool IsActive => Volatile.Read(ref _downloads) > 0;
@@ -21,9 +22,16 @@ internal sealed class SnapshotCatchUp(
     /// <summary>Starts a copy, unless one is under way.</summary>
     public void Begin(PeerRecord source)
     {
-        if (Interlocked.CompareExchange(ref _downloads, 1, 0) == 0)
-            context.RunInBackground(() => RunAsync(source));
+        if (Interlocked.CompareExchange(ref _downloads, 1, 0) != 0)
+            return;
+        _isCanceled = context.HasFinished;
+        context.RunInBackground(() => RunAsync(source));
     }
+
+    /// <summary>Makes sure that the copy in progress changes nothing, even if the program begins another training.</summary>
+    public void Cancel() => _isCanceled = true;
+
+    private bool IsWanted() => !context.HasFinished && !_isCanceled;
 
     private async Task RunAsync(PeerRecord source)
     {
@@ -31,9 +39,9 @@ internal sealed class SnapshotCatchUp(
         {
             TimeSpan began = context.Now;
             byte loads = history.Version.Loads;
-            var request = new DownloadRequest(DownloadRequest.ToCatchUp, FetchPurpose.Copy) { IsWanted = () => !context.HasFinished };
+            var request = new DownloadRequest(DownloadRequest.ToCatchUp, FetchPurpose.Copy) { IsWanted = IsWanted };
             using DownloadedModel model = await transfer.DownloadAsync(source, request).ConfigureAwait(false);
-            if (context.HasFinished || history.Version.Loads != loads)
+            if (!IsWanted() || history.Version.Loads != loads)
                 return;
 
             ModelInfo own = history.Info;

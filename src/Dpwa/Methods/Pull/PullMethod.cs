@@ -123,7 +123,7 @@ internal sealed class PullMethod : IMethod, IExchange
     /// <summary>Drops the parameters of a last pull, which the final model supersedes.</summary>
     public void StopUpdates() => Dispose();
 
-    public void ResumeUpdates() => Dispose();
+    public void DropLateUpdates() => Dispose();
 
     public void Dispose() => Interlocked.Exchange(ref _fetched, null)?.Dispose();
 

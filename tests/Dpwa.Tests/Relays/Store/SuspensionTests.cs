@@ -1,5 +1,6 @@
 using Dpwa.Membership;
 using Dpwa.Replication;
+using Dpwa.Simulation;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
@@ -119,11 +120,50 @@ public sealed class SuspensionTests : IDisposable
         fleet.RunUntil(() => workers[1].StepsTaken > 10);
 
         fleet.Cluster.Kill(0);
-        fleet.Relay.Admission.SuspendedBy = 0;
+        fleet.Relay.Admission.ReportSuspension(rank: 0);
         fleet.RunUntil(() => workers[1].HasEnded);
 
         Assert.Equal(RunOutcome.AlreadyEnded, workers[1].Result!.Summary.Outcome);
         Assert.Equal(0, fleet.Relay.Admission.SuspendedBy);
+    }
+
+    [Fact]
+    public void A_machine_that_reports_the_suspension_late_does_not_end_the_next_job()
+    {
+        using RelayedFleet fleet = NewFleet(Witness.ReportToRelay);
+        Suspend(fleet, Witness.ReportToRelay);
+        PollingWorker next = fleet.Start(1);
+        DpwaCheckpoint.Load(_folder["last"], next.Dpwa);
+        fleet.RunUntil(() => next.StepsTaken > 40);
+        Assert.Null(fleet.Relay.Admission.SuspendedBy);
+
+        fleet.Relay.Admission.ReportSuspension(rank: 0);
+        fleet.RunUntil(() => next.HasEnded);
+        Assert.Equal(RunOutcome.Completed, next.Result!.Summary.Outcome);
+
+        // The next job can still report its own time limit.
+        fleet.Relay.Admission.ReportSuspension(rank: 1);
+        Assert.Equal(1, fleet.Relay.Admission.SuspendedBy);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_worker_that_has_missed_the_stop_tells_its_launcher_whether_the_run_can_go_on(bool suspends)
+    {
+        using RelayedFleet fleet = NewFleet(Witness.HomeFolder);
+        fleet.Steps = 100 * Steps;
+        PollingWorker[] workers = fleet.StartAll(options => options with { OutageTimeout = TimeSpan.FromSeconds(10) });
+        fleet.RunUntil(() => workers[1].StepsTaken > 10);
+
+        fleet.Partitions.Add(new NetworkPartition(1, 1, fleet.Cluster.Now, TimeSpan.MaxValue));
+        workers[0].Dpwa.Worker.Stop("time limit", suspends);
+        fleet.RunUntil(() => workers[0].HasEnded);
+        workers[0].Result!.Save(_folder["model"], path => File.WriteAllText(path, ""));
+        fleet.RunUntil(() => workers[1].HasEnded);
+
+        Assert.Equal(RunOutcome.AlreadyEnded, workers[1].Result!.Summary.Outcome);
+        Assert.Equal(suspends, workers[1].Dpwa.Worker.Ended!.IsUnfinished);
     }
 
     [Fact]
@@ -158,7 +198,7 @@ public sealed class SuspensionTests : IDisposable
         if (witness == Witness.KeptModel)
             fleet.RunUntil(() => fleet.Saved.IsMerged);
         if (witness == Witness.ReportToRelay)
-            fleet.Relay.Admission.SuspendedBy = 0;
+            fleet.Relay.Admission.ReportSuspension(rank: 0);
         double progress = workers[0].Dpwa.Progress!.Value;
         fleet.LoseAll();
         return progress;
