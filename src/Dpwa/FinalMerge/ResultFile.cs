@@ -69,17 +69,19 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
 
     private bool MayHoldBetterModel(string path, string written, FileStream? note, FinalId id)
     {
-        if (Read(note) is [var savedRun, var nonce, var amount, var workers])
+        SavedModel? saved = Read(note);
+        if (saved?.Run == run)
         {
-            // The note does not say whether its model is complete. With a plan, that has the greatest amount anyway.
-            var saved = new ModelProgress(id.IsComplete, amount, (int)workers);
-
             // In a tie, the file stays, unless the program saves the same final model again.
-            if (savedRun == run)
-                return nonce == id.Nonce ? saved.IsAheadOf(id.Progress) : !id.Progress.IsAheadOf(saved);
+            ModelProgress inFile = id.Progress with { Amount = saved.Amount, MergedWorkers = saved.Workers };
+            return saved.Nonce == id.Nonce ? inFile.IsAheadOf(id.Progress) : !id.Progress.IsAheadOf(inFile);
+        }
 
-            // A worker that continues a run alone may not know its ID, but can replace its unfinished model.
-            if (amount < 1 && saved.LeadOver(id.Progress) <= 0)
+        // A worker that continues a run alone may not know its ID, but can replace its unfinished model.
+        if (saved is { IsUnfinished: true })
+        {
+            ModelProgress inFile = id.Progress with { Amount = saved.Amount };
+            if (!inFile.IsAheadOf(id.Progress))
                 return false;
         }
 
@@ -170,11 +172,18 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
         return null;
     }
 
-    private static double[] Read(FileStream? note)
+    /// <summary>Returns the model that a note describes; null if the note is missing, empty or damaged.</summary>
+    private static SavedModel? Read(FileStream? note)
     {
         using var reader = new StreamReader(note ?? Stream.Null, leaveOpen: true);
         string[] words = reader.ReadToEnd().Split(' ');
-        return [.. words.Select(word => double.TryParse(word, CultureInfo.InvariantCulture, out double x) ? x : 0)];
+        if (words.Length == 4
+            && uint.TryParse(words[0], out uint savedRun)
+            && uint.TryParse(words[1], out uint nonce)
+            && double.TryParse(words[2], CultureInfo.InvariantCulture, out double amount)
+            && int.TryParse(words[3], out int workers))
+            return new SavedModel(savedRun, nonce, amount, workers);
+        return null;
     }
 
     private void Write(FileStream note, FinalId id)
@@ -182,5 +191,12 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
         _notes.Add(note.Name);
         note.SetLength(0);
         note.Write(Encoding.ASCII.GetBytes(FormattableString.Invariant($"{run} {id.Nonce} {id.Amount} {id.Workers}")));
+    }
+
+    /// <summary>The content of a note: the ID of a run, and the <see cref="FinalId"/> of its model.</summary>
+    private sealed record SavedModel(uint Run, uint Nonce, double Amount, int Workers)
+    {
+        /// <summary>With a plan, the amount is the share of it that the model contains.</summary>
+        public bool IsUnfinished => Amount < 1;
     }
 }

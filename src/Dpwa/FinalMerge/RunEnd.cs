@@ -30,9 +30,6 @@ internal sealed class RunEnd(
     /// <summary>The limit of a wait for this worker's last packets, or its final model, to reach the peers.</summary>
     public static readonly TimeSpan TimeToSpread = TimeSpan.FromSeconds(1);
 
-    /// <summary>The share of the final model's progress that a worker's own weights may lack, and still be nearly equal to it.</summary>
-    private const double FarBehind = 0.25;
-
     private readonly SaverFilter _filter = new(context, members, history, own, download);
 
     /// <summary>The wait for peers that still train. It is set before the first attempt, and so before there is a result.</summary>
@@ -253,7 +250,7 @@ internal sealed class RunEnd(
         // A model that has reached the end of the plan is behind only by the packets that its slow link has missed.
         // It is kept, because the saver would have to stay for a download over that same link.
         Ledger ledger = Ledger;
-        return !ledger.IsAllRead && final.Id.Progress.LeadOver(ModelProgress.AsFinal(ledger)) > FarBehind * final.Id.Amount;
+        return !ledger.IsAllRead && Reconciler.IsClearlyAhead(final.Id.Progress, ModelProgress.AsFinal(ledger));
     }
 
     /// <summary>After a failed download, returns true if this worker must leave, or the saver can still save its model.</summary>

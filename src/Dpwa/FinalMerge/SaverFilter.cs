@@ -61,15 +61,11 @@ internal sealed class SaverFilter(
         // If the saver has seen this worker's last model, it has taken that into account.
         if (own.WasJudged && !_isLate)
             return false;
-        return Reconciler.IsAheadOfFinal(ledger, incomplete.Progress, AllowedLag());
-    }
 
-    /// <summary>Returns the number of steps by which a final model may be behind this worker's.</summary>
-    private double AllowedLag()
-    {
         // Unless the run was stopped, a worker that has trained on after the announcement has done so on purpose.
         if (_isLate && members.View.Stop is null)
-            return 0;
-        return Reconciler.StalenessBound(new Situation(context.Options, history.Method, members.View.Awaited.Length + 1));
+            return ModelProgress.AsFinal(ledger).IsAheadOf(incomplete.Progress);
+        var at = new Situation(context.Options, history.Method, LiveWorkers: members.View.Awaited.Length + 1);
+        return Reconciler.IsFarAheadOfFinal(ledger, incomplete.Progress, at);
     }
 }

@@ -66,7 +66,7 @@ internal sealed class JoinCopier(
 
     /// <summary>Returns true if the relay's weights are newer than its last whole copy, which alone refreshes moving averages.</summary>
     private static bool IsUpdatedByPackets(in ModelInfo model, Manifest manifest) =>
-        ModelProgress.Of(model).LeadOver(manifest.Offer.Progress) > Reconciler.FewSteps;
+        Reconciler.IsStepsAhead(ModelProgress.Of(model), manifest.Offer.Progress);
 
     /// <summary>Fetches the manifest again if it is needed, because a live run has moved on during the download.</summary>
     private async ValueTask<Manifest?> FetchLiveManifestAsync(PeerRecord peer)

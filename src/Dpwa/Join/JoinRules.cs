@@ -57,7 +57,7 @@ internal static class JoinRules
 
     /// <summary>Returns true if a source that responds has more steps than a model; otherwise, false.</summary>
     public static bool IsAnyAhead(ModelInfo own, IEnumerable<JoinSource> sources) =>
-        sources.Any(source => source.Model is { } model && LeadOf(model, own) > 0);
+        sources.Any(source => source.Model is { } model && IsAhead(model, own));
 
     /// <summary>The training continues from the saved weights, whatever their steps.</summary>
     private static JoinStep? WithSaver(in JoiningWorker own, JoinSource? saver)
@@ -80,7 +80,7 @@ internal static class JoinRules
 
     private static JoinStep? WithPeers(JoiningWorker own, JoinSource[] peers, TimeSpan idle)
     {
-        JoinSource? best = peers.Where(peer => peer.Model is not null).MaxBy(peer => peer.Model!.Value.ContainedSteps);
+        JoinSource? best = peers.Where(peer => peer.Model is not null).MaxBy(peer => ModelProgress.Of(peer.Model!.Value));
         bool isWorthCopy = best is not null && IsWorthCopy(own, best);
         JoinSource? retry = peers.FirstOrDefault(peer => MayRetry(own, peer));
         if (!isWorthCopy && retry is null)
@@ -113,8 +113,7 @@ internal static class JoinRules
     {
         bool takesAnyModel = !own.IsOptional && own.Model.Step == 0 && source.Kind == SourceKind.Peer;
         ModelInfo model = source.Model!.Value;
-        double tolerance = Reconciler.ToleranceAtJoin(own.Model, model, source.SendsUpdates, own.PlannedSteps, own.Situation);
-        return takesAnyModel || LeadOf(model, own.Model) > tolerance;
+        return takesAnyModel || Reconciler.CopiesAtJoin(own.Model, model, source.SendsUpdates, own.PlannedSteps, own.Situation);
     }
 
     /// <summary>If no peer is ahead, none would bring the relay's steps later. Only a checkpoint of the run then spares the copy.</summary>
@@ -125,7 +124,7 @@ internal static class JoinRules
 
         // A checkpoint from just before a merge lacks the peers' unsent updates.
         bool hasCheckpoint = own.Model.ContainedSteps > 0 && !relay.BeganFromOwnCheckpoint && !relay.Manifest!.Offer.IsMerged;
-        return isPeerAhead || hasCheckpoint ? IsWorthCopy(own, relay) : LeadOf(model, own.Model) > 0;
+        return isPeerAhead || hasCheckpoint ? IsWorthCopy(own, relay) : IsAhead(model, own.Model);
     }
 
     private static bool MayRetry(in JoiningWorker own, JoinSource peer) => peer.Failure.Kind switch
@@ -137,6 +136,5 @@ internal static class JoinRules
         _ => false,
     };
 
-    private static double LeadOf(in ModelInfo model, in ModelInfo own) =>
-        ModelProgress.Of(model).LeadOver(ModelProgress.Of(own));
+    private static bool IsAhead(in ModelInfo model, in ModelInfo own) => ModelProgress.Of(model).IsAheadOf(ModelProgress.Of(own));
 }

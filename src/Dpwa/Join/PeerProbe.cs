@@ -3,6 +3,7 @@ using Dpwa.Execution;
 using Dpwa.Membership;
 using Dpwa.Peers;
 using Dpwa.Progress;
+using Dpwa.Reconciliation;
 using Dpwa.StateTransfer;
 using Dpwa.Transport;
 
@@ -119,7 +120,7 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
         Task<ProbedPeer>[] pings = [.. ids.Select(PingAsync)];
         foreach (Task<ProbedPeer> ping in pings)
             peers.Add(await ping.ConfigureAwait(false));
-        return [.. peers.OrderByDescending(peer => (peer.Pong.IsSuccess, peer.Pong.Value.ContainedSteps))];
+        return [.. peers.OrderByDescending(peer => (peer.Pong.IsSuccess, ModelProgress.Of(peer.Pong.Value)))];
     }
 
     private async Task<ProbedPeer> PingAsync(ulong id)

@@ -39,7 +39,7 @@ internal sealed class RelayCatchUp(
             return;
 
         // Weights that the program has just loaded are kept apart from the relay's, as from those of peers.
-        if (Reconciler.IsFarBehind(history.KnownSteps, kept.Progress, comparison.Situation) && !policies.StateIn(history.Step).IsIsolated)
+        if (Reconciler.CopiesRelay(history.KnownSteps, kept.Progress, comparison.Situation) && !policies.StateIn(history.Step).IsIsolated)
             Begin(method);
     }
 

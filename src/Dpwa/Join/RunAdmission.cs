@@ -25,8 +25,7 @@ internal abstract record Compatibility
 /// <summary>The one check of a run whose model a worker would take, whether a peer or the relay has described it.</summary>
 internal sealed class RunAdmission(WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, RunEntry entry)
 {
-    /// <summary>The steps by which a run must be ahead for a worker to count as late. With fewer, they have started together.</summary>
-    public const int MinLead = 20;
+    private ModelProgress OwnProgress => ModelProgress.OfSteps(history.ContainedSteps);
 
     /// <summary>Compares a run with this worker's training, model, plan and experiment. It changes nothing.</summary>
     /// <param name="run">The run.</param>
@@ -76,16 +75,17 @@ internal sealed class RunAdmission(WorkerContext context, Heartbeats heartbeats,
     /// <summary>Returns why the relay's model or this worker's checkpoint would undo a rollback; null if neither would.</summary>
     public string? RollbackRefusal(Manifest run, in ModelInfo model, in Situation at)
     {
-        double lead = ModelProgress.Of(model).LeadOver(ModelProgress.OfSteps(history.ContainedSteps));
+        var kept = ModelProgress.Of(model);
 
         // After a rollback, a program that loads the newest checkpoint finds one that the abandoned run has left.
-        if (-lead > Reconciler.StalenessBound(at) && entry.Rollback.IsForeignTo(run.Run.Origin))
+        if (Reconciler.IsFarAhead(OwnProgress, kept, at) && entry.Rollback.IsForeignTo(run.Run.Origin))
         {
             return "the program has loaded a checkpoint of another run, which would replace this one's model. After a rollback, move the "
                 + "later checkpoints of the abandoned run away";
         }
 
-        if (!entry.Rollback.IsUndoneBy(run.Run.Origin) || (lead <= 0 && !run.Offer.IsFinal))
+        bool wouldReplaceOwn = run.Offer.IsFinal || kept.IsAheadOf(OwnProgress);
+        if (!wouldReplaceOwn || !entry.Rollback.IsUndoneBy(run.Run.Origin))
             return null;
 
         (string loaded, string newer) = entry.Rollback.Choice!.Value;
@@ -104,6 +104,6 @@ internal sealed class RunAdmission(WorkerContext context, Heartbeats heartbeats,
             return false;
 
         // A rival that is far ahead before its first step continues the run, so a worker that would begin anew yields to it.
-        return run.Offer.Progress.LeadOver(ModelProgress.OfSteps(history.ContainedSteps)) >= MinLead;
+        return Reconciler.HasStartedEarlier(run.Offer.Progress, OwnProgress);
     }
 }

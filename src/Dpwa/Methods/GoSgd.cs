@@ -32,7 +32,7 @@ internal sealed class GoSgd : OneWayMethod
 
     public override int VisitInterval => 2;
 
-    /// <summary>A push-sum gives an old model less weight by itself, and averages any two models.</summary>
+    /// <summary>A push-sum can average different initial weights. A stale model is still replaced, as with AD-PSGD.</summary>
     public override bool RequiresCommonModel => false;
 
     public override void Reset(int blocks) => _pushSumWeights = [.. Enumerable.Repeat(1f, blocks)];

@@ -23,8 +23,11 @@ internal readonly record struct ModelProgress(bool IsComplete, double Amount, in
     public int CompareTo(ModelProgress other) =>
         (IsComplete, Amount, MergedWorkers).CompareTo((other.IsComplete, other.Amount, other.MergedWorkers));
 
+    /// <summary>Returns true if this model is ahead of another; otherwise, false.</summary>
+    public bool IsAheadOf(ModelProgress other) => CompareTo(other) > 0;
+
     /// <summary>Returns true if this model is ahead of another, even if that contained a margin more; otherwise, false.</summary>
-    public bool IsAheadOf(ModelProgress other, double margin = 0) => CompareTo(other with { Amount = other.Amount + margin }) > 0;
+    public bool IsAheadBy(ModelProgress other, double margin) => IsAheadOf(other with { Amount = other.Amount + margin });
 
     /// <summary>Returns how much more this model contains than another. The result is negative if it contains less.</summary>
     public double LeadOver(ModelProgress other) => Amount - other.Amount;

@@ -7,7 +7,7 @@ namespace Dpwa.Reconciliation;
 /// The model that is ahead wins, and the other is replaced if it lacks more of the winner's steps than is tolerated. All steps are
 /// counted over all workers. The functions are pure, and docs/concepts/decisions.md describes them in one table.
 /// </remarks>
-internal static class Reconciler
+internal static partial class Reconciler
 {
     /// <summary>A number of steps that is not worth a copy or a message. At the start, each worker may be this far ahead.</summary>
     public const int FewSteps = 10;
@@ -47,11 +47,15 @@ internal static class Reconciler
         (ModelHistory winner, ModelHistory loser) = keepsOwn ? (own, peer) : (peer, own);
         if (MayBeAveraged(winner, loser, at) && GapOf(winner, loser, at) <= ToleranceFor(winner, loser, at))
             return ExchangeAction.Average;
+
+        // The loser waits for the measurement. The winner takes the loser's packets, because on a slow link, no copy will follow.
+        if (AwaitsCostOfCopy(winner, loser, at))
+            return keepsOwn ? ExchangeAction.Average : ExchangeAction.KeepOwn;
         return keepsOwn ? ExchangeAction.KeepOwn : ExchangeAction.Adopt;
     }
 
     /// <summary>Returns the staleness bound: the steps of all workers that a model may lack although nothing has failed.</summary>
-    public static double StalenessBound(in Situation at)
+    private static double StalenessBound(in Situation at)
     {
         double stepsOfJitter = at.StepTime > TimeSpan.Zero ? Jitter / at.StepTime : 0;
 
@@ -60,62 +64,8 @@ internal static class Reconciler
         return WorkersIn(at) * (Math.Max(NormalLag, stepsOfJitter) + MissedExchanges * (stepsPerExchange - 1));
     }
 
-    /// <summary>Returns true if a model lacks more of another's steps than the staleness bound; otherwise, false.</summary>
-    public static bool IsStale(Ledger model, Ledger other, in Situation at) => other.StepsUnknownTo(model) > StalenessBound(at);
-
-    /// <summary>Returns true if a model has more steps of its own than the lag and a slow link explain; otherwise, false.</summary>
-    public static bool HasTrainedApart(Ledger model, Ledger other, in Situation at) =>
-        model.StepsUnknownTo(other) > StalenessBound(at) + LagOfSwaps(at);
-
-    /// <summary>Returns true if a worker that trains should copy the relay's model, with which it cannot average.</summary>
-    /// <param name="knownSteps">The steps that the worker has heard of. Those that it has only missed are no reason for a copy.</param>
-    /// <param name="relay">The relay's model.</param>
-    /// <param name="at">The situation.</param>
-    public static bool IsFarBehind(long knownSteps, ModelProgress relay, in Situation at) =>
-        at.Options.Bootstrap != BootstrapSource.None && relay.IsAheadOf(ModelProgress.OfSteps(knownSteps), margin: StalenessBound(at));
-
-    /// <summary>Returns the steps by which a peer may be ahead of a worker that joins, before that copies the peer's model.</summary>
-    /// <param name="own">The worker's model, which has steps if it comes from a checkpoint.</param>
-    /// <param name="peer">The peer's model.</param>
-    /// <param name="catchesUp">Whether the peers' packets will bring it most of what it lacks.</param>
-    /// <param name="plannedSteps">The steps of all workers in the plan; null if they are not known.</param>
-    /// <param name="at">The situation.</param>
-    public static double ToleranceAtJoin(in ModelInfo own, in ModelInfo peer, bool catchesUp, long? plannedSteps, in Situation at)
-    {
-        // The clock is the mean of the steps of those who have trained the model.
-        double lagAtStart = LagAtStart(workers: Math.Max(1, peer.ContainedSteps / Math.Max(1, peer.Clock)), at);
-        if (own.ContainedSteps == 0 && !catchesUp)
-            return lagAtStart;
-
-        double shareOfPlan = MaxMissedPlan * plannedSteps ?? double.PositiveInfinity;
-        return Math.Max(lagAtStart, Math.Min(WorkersIn(at) * NormalLag, shareOfPlan));
-    }
-
-    /// <summary>Returns true if a model has overtaken the copy that was to replace it, by more than a tie; otherwise, false.</summary>
-    public static bool HasOvertaken(Ledger own, Ledger copy) =>
-        ModelProgress.Of(own).IsAheadOf(ModelProgress.Of(copy), margin: 2 * TieShare * copy.StepsUnknownTo(own));
-
-    /// <summary>Returns true if a copy has steps that a model lacks, and has not been overtaken by it; otherwise, false.</summary>
-    public static bool AddsSteps(Ledger own, Ledger copy)
-    {
-        if (ModelProgress.Of(copy).IsAheadOf(ModelProgress.Of(own)))
-            return true;
-        return copy.StepsUnknownTo(own) > 0 && !HasOvertaken(own, copy);
-    }
-
-    /// <summary>Returns true if a model is ahead of one that was described a moment ago, by more than a tie; otherwise, false.</summary>
-    public static bool IsClearlyAhead(ModelProgress model, ModelProgress other) =>
-        model.IsAheadOf(other, margin: 2 * TieShare * other.Amount);
-
-    /// <summary>Returns true if a model is more than a number of its steps ahead of an announced final one; otherwise, false.</summary>
-    public static bool IsAheadOfFinal(Ledger own, ModelProgress final, double steps)
-    {
-        var progress = ModelProgress.AsFinal(own);
-        return progress.LeadOver(final) > progress.Amount * steps / Math.Max(1, own.ContainedSteps);
-    }
-
     /// <summary>Returns true if two models have started from different weights, and the method or the options forbid that.</summary>
-    public static bool NeedSameStart(in ModelVersion one, in ModelVersion other, in Situation at)
+    private static bool NeedSameStart(in ModelVersion one, in ModelVersion other, in Situation at)
     {
         bool isRequired = at.Occasion == Occasion.Packet
             ? at.Method is MethodKind.Sparse or MethodKind.CommonModel
@@ -138,11 +88,10 @@ internal static class Reconciler
         if (at.Occasion == Occasion.Packet)
             margin += TieShare * preferred.Ledger.StepsUnknownTo(other.Ledger);
 
-        // If both do keep theirs, the side that is not preferred yields a step for each packet that it has ignored.
-        if (!isOwnPreferred)
-            margin += Math.Min(at.IgnoredPackets, margin);
+        // If both do keep theirs, each ignored packet widens the margin on both sides, until the one that is not preferred yields.
+        margin += Math.Min(at.IgnoredPackets, margin);
 
-        bool isPreferredBeaten = other.Progress.IsAheadOf(preferred.Progress, margin);
+        bool isPreferredBeaten = other.Progress.IsAheadBy(preferred.Progress, margin);
         return isOwnPreferred != isPreferredBeaten;
     }
 
@@ -158,6 +107,14 @@ internal static class Reconciler
         if (at.Method == MethodKind.Sparse)
             return !winner.Progress.IsComplete || loser.Progress.IsComplete;
         return winner.Version.IsIncomplete || !loser.Version.IsIncomplete;
+    }
+
+    /// <summary>Returns true if a copy is put off for a few packets, because the time that it would take is not known yet.</summary>
+    private static bool AwaitsCostOfCopy(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    {
+        if (!at.IsMeasuringLink || at.Method != MethodKind.Sparse)
+            return false;
+        return at.IgnoredPackets < FewSteps && !NeedSameStart(winner.Version, loser.Version, at);
     }
 
     /// <summary>Returns the winner's steps that the loser lacks.</summary>
@@ -177,7 +134,7 @@ internal static class Reconciler
         // With sparse gossip, the steps during a download are discarded too. The final merge has none.
         bool isSparse = at.Method == MethodKind.Sparse;
         double costOfDownload = isSparse && at.Occasion != Occasion.FinalMerge ? at.StepsPerTransfer : 0;
-        double costOfDiscard = Math.Min(CostOfDiscard(winner, loser, at), MaxCostOfDiscard(winner, loser, at));
+        double costOfDiscard = CostOfDiscard(winner, loser, at);
 
         // A fresh copy has aged during its transfer, and its first exchanges take as long.
         double graceOfCopy = MissedExchanges * loser.Grace;
@@ -205,13 +162,16 @@ internal static class Reconciler
         return at.Method == MethodKind.AnyLag && !isFinalMerge ? double.PositiveInfinity : StalenessBound(at);
     }
 
+    /// <summary>Returns what the steps that only the loser has add to the tolerance.</summary>
     private static double CostOfDiscard(in ModelHistory winner, in ModelHistory loser, in Situation at)
     {
+        double limit = MaxCostOfDiscard(winner, loser, at);
+
         // After an outage, the first peer to average with the returning worker seems far ahead of those that have trained just as long.
         bool hasTrainedAsLong = Math.Abs(winner.Version.Clock - loser.Version.Clock) < FewSteps && loser.Version.Clock > FewSteps;
         if (at.Occasion == Occasion.Exchange && hasTrainedAsLong)
-            return double.PositiveInfinity;
-        return DiscardWeight * WorkersIn(at) * loser.Ledger.StepsUnknownTo(winner.Ledger);
+            return limit;
+        return Math.Min(limit, DiscardWeight * WorkersIn(at) * loser.Ledger.StepsUnknownTo(winner.Ledger));
     }
 
     /// <summary>Returns how much the loser's own steps may add to the tolerance.</summary>

@@ -41,6 +41,9 @@ internal readonly record struct Situation(DpwaOptions Options, MethodKind Method
     /// <summary>The steps that a worker takes while a whole model is transferred; 0 if that is not known.</summary>
     public double StepsPerTransfer { get; init; }
 
+    /// <summary>Whether packets arrive, but have not shown the <see cref="StepsPerTransfer"/> yet.</summary>
+    public bool IsMeasuringLink { get; init; }
+
     /// <summary>The number of this peer's packets that this worker has ignored in a row, because it has kept its own model.</summary>
     public int IgnoredPackets { get; init; }
 }

@@ -3,6 +3,7 @@ using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Peers;
 using Dpwa.Progress;
+using Dpwa.Reconciliation;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
 using Dpwa.Transport;
@@ -160,7 +161,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
 
     private void Remember(PeerRecord peer, in RunHeader theirs)
     {
-        bool isAhead = theirs.Step >= (ulong)history.Step + RunAdmission.MinLead;
+        bool isAhead = Reconciler.HasStartedEarlier(ModelProgress.OfSteps(theirs.Step), ModelProgress.OfSteps(history.Step));
         lock (_lock)
         {
             // Only the lead at the first meeting counts, because the peer trains on while this worker enters.

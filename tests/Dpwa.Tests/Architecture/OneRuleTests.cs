@@ -7,6 +7,13 @@ namespace Dpwa.Tests.Architecture;
 public partial class OneRuleTests
 {
     private const string Measure = @"\.(ContainedSteps|KnownSteps|Amount|Coverage|Progress)\b(?![.(])";
+    private const string Operand = @"[^;{}&|?]*";
+    private const string TwoMeasures = Measure + Operand + @"\s(<|>|<=|>=|-)\s" + Operand + Measure;
+    private const string Sorting = @"\.(MaxBy|MinBy|OrderBy|ThenBy)\w*\([^;]*\.(ContainedSteps|KnownSteps|Amount|Coverage)\b";
+    private const string Margin = @"\.(StepsUnknownTo|LeadOver|IsAheadBy)\(";
+
+    /// <summary>These places only report a lead, to the log and to the rule.</summary>
+    private static readonly string[] Reports = ["DecisionLog.cs: .LeadOver(", "DownloadSource.cs: .LeadOver("];
 
     [Fact]
     public void No_other_folder_compares_the_progress_of_two_models()
@@ -18,7 +25,7 @@ public partial class OneRuleTests
             where !exempt.Any(path => file.StartsWith(path, StringComparison.Ordinal))
             from match in Comparison().Matches(File.ReadAllText(file))
             select $"{Path.GetFileName(file)}: {match.Value}";
-        Assert.False(comparisons.Any(), string.Join('\n', comparisons));
+        Assert.Equal(Reports, comparisons.Order(StringComparer.Ordinal));
     }
 
     [Theory]
@@ -26,9 +33,11 @@ public partial class OneRuleTests
     [InlineData("bool isFar = peer.KnownSteps\n    - own.KnownSteps > 10;")]
     [InlineData("if (id.Amount <= 0.9 * ledger.Progress)")]
     [InlineData("long gap = peer.StepsUnknownTo(own);")]
+    [InlineData("return offered.Progress.LeadOver(held.Progress) <= 128;")]
+    [InlineData("var best = peers.MaxBy(peer => peer.Model.ContainedSteps);")]
     public void A_comparison_is_recognized(string code) => Assert.Matches(Comparison(), code);
 
-    /// <summary>Matches two measures on both sides of an operator, or the count of the steps that only one model has.</summary>
-    [GeneratedRegex(Measure + @"[^;{}&|?]*\s(<|>|<=|>=|-)\s[^;{}&|?]*" + Measure + @"|\.StepsUnknownTo\(")]
+    /// <summary>Other code may ask which model is ahead, but may have neither its own order nor its own margin.</summary>
+    [GeneratedRegex($"{TwoMeasures}|{Sorting}|{Margin}")]
     private static partial Regex Comparison();
 }

@@ -68,11 +68,52 @@ public class ReconcilerTests
     [InlineData(10_000L, 128)]
     [InlineData(null, 128)]
     [InlineData(100L, 30)]
-    public void MaxMissedPlan_a_late_worker_catches_up_only_with_a_tenth_of_a_short_plan(long? plannedSteps, double tolerance)
+    public void MaxMissedPlan_a_late_worker_catches_up_only_with_a_tenth_of_a_short_plan(long? plannedSteps, int tolerance)
     {
-        var peer = new ModelInfo { ContainedSteps = 150, Version = new ModelVersion { Clock = 50 } };
-        Assert.Equal(tolerance, Reconciler.ToleranceAtJoin(own: default, peer, catchesUp: true, plannedSteps, Packet));
-        Assert.Equal(30, Reconciler.ToleranceAtJoin(own: default, peer, catchesUp: false, plannedSteps, Packet));
+        Assert.Equal((false, true), (Copies(tolerance, catchesUp: true), Copies(tolerance + 1, catchesUp: true)));
+        Assert.Equal((false, true), (Copies(30, catchesUp: false), Copies(31, catchesUp: false)));
+
+        bool Copies(int steps, bool catchesUp)
+        {
+            var ofThreeWorkers = new ModelInfo { ContainedSteps = steps, Version = new ModelVersion { Clock = steps / 3.0 } };
+            return Reconciler.CopiesAtJoin(own: default, ofThreeWorkers, catchesUp, plannedSteps, Packet);
+        }
+    }
+
+    [Fact]
+    public void Until_the_link_is_measured_sparse_gossip_puts_a_copy_off_for_ten_packets()
+    {
+        ModelHistory loser = Model(100, 100);
+        ModelHistory winner = Model(100, 900);
+        Situation at = Packet with { IsMeasuringLink = true, IgnoredPackets = 9 };
+        Assert.Equal(KeepOwn, Reconciler.Decide(loser, winner, at));
+        Assert.Equal(Average, Reconciler.Decide(winner, loser, at));
+        AssertVerdict(Adopt, loser, winner, at with { IgnoredPackets = 10 });
+    }
+
+    [Theory]
+    [InlineData(900, false)]
+    [InlineData(901, true)]
+    public void A_lead_of_over_an_eighth_is_no_tie(uint steps, bool wins)
+    {
+        ModelHistory first = Model(800);
+        ModelHistory second = Model(0, steps);
+        AssertVerdict(wins ? KeepOwn : Adopt, second, first, Packet with { IgnoredPackets = 10_000 });
+        Assert.Equal(wins, Reconciler.HasOvertaken(second.Ledger, copy: first.Ledger));
+        Assert.Equal(!wins, Reconciler.AddsSteps(second.Ledger, copy: first.Ledger));
+        Assert.Equal(wins, Reconciler.IsClearlyAhead(second.Progress, first.Progress));
+    }
+
+    [Theory]
+    [InlineData(128, false)]
+    [InlineData(129, true)]
+    public void The_staleness_bound_also_applies_to_the_relay_and_to_a_final_model(uint lead, bool isFar)
+    {
+        ModelHistory behind = Model(100, 100);
+        ModelHistory ahead = Model(100, 100 + lead);
+        Assert.Equal(isFar, Reconciler.CopiesRelay(behind.Ledger.KnownSteps, ahead.Progress, Swap));
+        Assert.Equal(isFar, Reconciler.IsFarAheadOfFinal(ahead.Ledger, behind.Progress, Merge));
+        Assert.Equal(isFar, Reconciler.HasTrainedApart(ahead.Ledger, behind.Ledger, Swap));
     }
 
     [Fact]
@@ -120,7 +161,7 @@ public class ReconcilerTests
     {
         Situation at = Swap with { Options = new DpwaOptions { Bootstrap = BootstrapSource.None } };
         AssertVerdict(Average, Model(0), Model(0, 5000), at);
-        Assert.False(Reconciler.IsFarBehind(knownSteps: 0, ModelProgress.OfSteps(5000), at));
+        Assert.False(Reconciler.CopiesRelay(knownSteps: 0, ModelProgress.OfSteps(5000), at));
     }
 
     [Theory]
@@ -204,10 +245,8 @@ public class ReconcilerTests
             verdicts[verdict] = verdicts.GetValueOrDefault(verdict) + 1;
             Assert.Equal(Mirrored(verdict), Reconciler.Decide(other, one, at));
 
-            // Each side has trained on since its last packet, and has its own measurement of the link.
-            at = at with { Occasion = Occasion.Packet };
-            ExchangeAction ofOne = Reconciler.Decide(Later(one, rank: 0, random), other, at);
-            ExchangeAction ofOther = Reconciler.Decide(Later(other, rank: 1, random), one, at with { StepsPerTransfer = random.Next(50) });
+            ExchangeAction ofOne = DecideLater(one, rank: 0, other, at, random);
+            ExchangeAction ofOther = DecideLater(other, rank: 1, one, at, random);
             Assert.False(ofOne == Adopt && ofOther == Adopt, $"Both sides of pair {pair} copy.");
         }
 
@@ -248,14 +287,22 @@ public class ReconcilerTests
         return model;
     }
 
-    private static ModelHistory Later(ModelHistory model, int rank, Random random)
+    /// <summary>Judges a packet after more steps, in each of which another may have been ignored. Each side measures its link.</summary>
+    private static ExchangeAction DecideLater(ModelHistory model, int rank, ModelHistory peer, Situation at, Random random)
     {
         var ledger = new Ledger();
         ledger.CopyFrom(model.Ledger);
         uint steps = (uint)random.Next(30);
         ledger.Steps[rank] += steps;
         ledger.Received[rank] += steps;
-        return model with { Ledger = ledger };
+        Situation later = at with
+        {
+            Occasion = Occasion.Packet,
+            StepsPerTransfer = random.Next(50),
+            IsMeasuringLink = random.Next(10) == 0,
+            IgnoredPackets = at.IgnoredPackets + random.Next((int)steps + 1),
+        };
+        return Reconciler.Decide(model with { Ledger = ledger }, peer, later);
     }
 
     private static Situation RandomSituation(Random random)
@@ -269,6 +316,7 @@ public class ReconcilerTests
         {
             Occasion = (Occasion)random.Next(3),
             StepsPerTransfer = random.Next(2) * random.Next(50),
+            IgnoredPackets = random.Next(2) * random.Next(100),
         };
     }
 
@@ -292,6 +340,7 @@ public class ReconcilerTests
             var version = new ModelVersion
             {
                 InitialWeights = new InitialWeights(start, start),
+                Clock = common + random.Next(scale),
                 IsFromFirst = random.Next(2) == 0,
                 Loads = (byte)(random.Next(10) == 0 ? 1 : 0),
                 IsIncomplete = random.Next(10) == 0,

@@ -174,7 +174,7 @@ internal sealed class AnchorDownload(
         if (!isShared)
             return false;
         ModelInfo own = history.Info;
-        bool haveJustStarted = Math.Max(own.ContainedSteps, source.ContainedSteps) <= Reconciler.StalenessBound(comparison.Situation);
+        bool haveJustStarted = Reconciler.HaveJustStarted(own, source, comparison.Situation);
         if (!haveJustStarted || !own.Version.InitialWeights.DifferFrom(source.Version.InitialWeights))
             return false;
 
@@ -237,7 +237,7 @@ internal sealed class AnchorDownload(
             if (!HasStartOfSource(helper))
                 return false;
             bool hasMoreGaps = ledger.MissingSamples > _ledger.MissingSamples + _ledger.Tolerance;
-            bool isBehind = ModelProgress.Of(_ledger).LeadOver(ModelProgress.Of(ledger)) >= Reconciler.StalenessBound(at);
+            bool isBehind = Reconciler.IsFarAhead(ModelProgress.Of(_ledger), ModelProgress.Of(ledger), at);
             return !hasMoreGaps && !isBehind && !Reconciler.IsStale(ledger, _ledger, at);
         }
     }

@@ -64,6 +64,7 @@ internal sealed class CopyDecision(WorkerContext context, ReplicaHistory history
         {
             Occasion = Occasion.Packet,
             StepsPerTransfer = stepsPerCopy ?? 0,
+            IsMeasuringLink = stepsPerCopy is null,
             IgnoredPackets = ignored,
         };
 
@@ -71,13 +72,6 @@ internal sealed class CopyDecision(WorkerContext context, ReplicaHistory history
         var ownHistory = new ModelHistory(own.Version, ledger) { StepsOfLastCopy = StepsOfLastCopy };
         ExchangeAction action = Reconciler.Decide(ownHistory, new ModelHistory(theirs.Version, theirLedger), at);
         Ledgers.Return(ledger);
-
-        // Until the link has been measured, the cost of a copy is unknown. The loser then waits for a few packets. The winner takes
-        // the loser's packets, because on a slow link, no copy will follow.
-        bool awaitsCost = stepsPerCopy is null && history.IsSparse && ignored < Reconciler.FewSteps
-            && !Reconciler.NeedSameStart(own.Version, theirs.Version, at);
-        if (awaitsCost && action != ExchangeAction.Average)
-            action = action == ExchangeAction.Adopt ? ExchangeAction.KeepOwn : ExchangeAction.Average;
 
         if (action == ExchangeAction.KeepOwn)
             sender?.IgnoredPackets = ignored + 1;

@@ -207,7 +207,8 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
             return false;
 
         TimeSpan now = endpoint.Now;
-        if (_follower.IsIntact && _refresh.KeepsUp(Held, offer, now))
+        var at = new Situation(endpoint.Options, MethodKind.Sparse, LiveWorkers: endpoint.Peers.WorkerCount);
+        if (_follower.IsIntact && _refresh.KeepsUp(Held, offer, at, now))
             return _refresh.IsDueWhileFollowing(now);
         return _refresh.IsDue(now) && offer.Supersedes(contained);
     }

@@ -1,4 +1,5 @@
 using Dpwa.Membership;
+using Dpwa.Reconciliation;
 
 namespace Dpwa.Relays.Store;
 
@@ -15,9 +16,6 @@ internal sealed class RefreshSchedule(TimeSpan minPause)
 
     /// <summary>The pauses after which even an intact copy is refreshed. Moving averages and pruning are never broadcast.</summary>
     private const int PausesWhileFollowing = 30;
-
-    /// <summary>The steps by which a worker may be ahead of an intact copy, because their packets are under way.</summary>
-    private const int MaxLag = 128;
 
     private ModelOffer _lastSeen;
     private TimeSpan _changedAt;
@@ -46,8 +44,8 @@ internal sealed class RefreshSchedule(TimeSpan minPause)
     /// If a worker reaches its peers but not the relay, none of its broadcasts arrive. They then leave no gap in the sequence
     /// numbers, so only the progress shows that the copy is falling behind.
     /// </remarks>
-    public bool KeepsUp(in ModelOffer held, in ModelOffer offered, TimeSpan now) =>
-        now < _changedAt + Pause && offered.Progress.LeadOver(held.Progress) <= MaxLag;
+    public bool KeepsUp(in ModelOffer held, in ModelOffer offered, in Situation at, TimeSpan now) =>
+        now < _changedAt + Pause && !Reconciler.IsFarAhead(offered.Progress, held.Progress, at);
 
     /// <summary>Returns true if a copy that broadcasts do not keep up to date may be replaced.</summary>
     public bool IsDue(TimeSpan now) => now >= _downloadedAt + Pause;

@@ -1,0 +1,78 @@
+using Dpwa.Progress;
+
+namespace Dpwa.Reconciliation;
+
+// The same order and margins, for a model that cannot be averaged: the relay's, a download, a final one, or the source of a join.
+internal static partial class Reconciler
+{
+    /// <summary>Returns true if a model lacks more of another's steps than the staleness bound; otherwise, false.</summary>
+    public static bool IsStale(Ledger model, Ledger other, in Situation at) => other.StepsUnknownTo(model) > StalenessBound(at);
+
+    /// <summary>Returns true if a model has more steps of its own than the lag and a slow link explain; otherwise, false.</summary>
+    public static bool HasTrainedApart(Ledger model, Ledger other, in Situation at) =>
+        model.StepsUnknownTo(other) > StalenessBound(at) + LagOfSwaps(at);
+
+    /// <summary>Returns true if a worker that trains should copy the relay's model, with which it cannot average.</summary>
+    /// <param name="knownSteps">The steps that the worker has heard of. Those that it has only missed are no reason for a copy.</param>
+    /// <param name="relay">The relay's model.</param>
+    /// <param name="at">The situation.</param>
+    public static bool CopiesRelay(long knownSteps, ModelProgress relay, in Situation at) =>
+        at.Options.Bootstrap != BootstrapSource.None && IsFarAhead(relay, ModelProgress.OfSteps(knownSteps), at);
+
+    /// <summary>Returns true if a worker that joins should copy a peer's model; otherwise, false.</summary>
+    /// <param name="own">The worker's model, which has steps if it comes from a checkpoint.</param>
+    /// <param name="peer">The peer's model.</param>
+    /// <param name="catchesUp">Whether the peers' packets will bring it most of what it lacks.</param>
+    /// <param name="plannedSteps">The steps of all workers in the plan; null if they are not known.</param>
+    /// <param name="at">The situation.</param>
+    public static bool CopiesAtJoin(in ModelInfo own, in ModelInfo peer, bool catchesUp, long? plannedSteps, in Situation at)
+    {
+        double lead = ModelProgress.Of(peer).LeadOver(ModelProgress.Of(own));
+
+        // The clock is the mean of the steps of those who have trained the model.
+        double lagAtStart = LagAtStart(workers: Math.Max(1, peer.ContainedSteps / Math.Max(1, peer.Clock)), at);
+        if (own.ContainedSteps == 0 && !catchesUp)
+            return lead > lagAtStart;
+
+        double shareOfPlan = MaxMissedPlan * plannedSteps ?? double.PositiveInfinity;
+        return lead > Math.Max(lagAtStart, Math.Min(WorkersIn(at) * NormalLag, shareOfPlan));
+    }
+
+    /// <summary>Returns true if a model has overtaken the copy that was to replace it, by more than a tie; otherwise, false.</summary>
+    public static bool HasOvertaken(Ledger own, Ledger copy) =>
+        ModelProgress.Of(own).IsAheadBy(ModelProgress.Of(copy), margin: 2 * TieShare * copy.StepsUnknownTo(own));
+
+    /// <summary>Returns true if a copy has steps that a model lacks, and has not been overtaken by it; otherwise, false.</summary>
+    public static bool AddsSteps(Ledger own, Ledger copy)
+    {
+        if (ModelProgress.Of(copy).IsAheadOf(ModelProgress.Of(own)))
+            return true;
+        return copy.StepsUnknownTo(own) > 0 && !HasOvertaken(own, copy);
+    }
+
+    /// <summary>Returns true if a model is ahead of one that was described a moment ago, by more than a tie; otherwise, false.</summary>
+    public static bool IsClearlyAhead(ModelProgress model, ModelProgress other) =>
+        model.LeadOver(other) > 2 * TieShare * other.Amount;
+
+    /// <summary>Returns true if a model is ahead of another by more than the staleness bound; otherwise, false.</summary>
+    public static bool IsFarAhead(ModelProgress model, ModelProgress other, in Situation at) => model.LeadOver(other) > StalenessBound(at);
+
+    /// <summary>Returns true if a model is ahead of another by more than a few steps; otherwise, false.</summary>
+    public static bool IsStepsAhead(ModelProgress model, ModelProgress other) => model.LeadOver(other) > FewSteps;
+
+    /// <summary>Returns true if a model is further ahead than two workers that start together can be; otherwise, false.</summary>
+    public static bool HasStartedEarlier(ModelProgress model, ModelProgress other) => model.LeadOver(other) >= 2 * FewSteps;
+
+    /// <summary>Returns true if no more steps than the staleness bound have gone into either of two models; otherwise, false.</summary>
+    public static bool HaveJustStarted(in ModelInfo one, in ModelInfo other, in Situation at) =>
+        Math.Max(one.ContainedSteps, other.ContainedSteps) <= StalenessBound(at);
+
+    /// <summary>Returns true if a model is ahead of an announced final one by more than the staleness bound; otherwise, false.</summary>
+    public static bool IsFarAheadOfFinal(Ledger own, ModelProgress final, in Situation at)
+    {
+        // With a plan, final models are measured by their share of it.
+        var progress = ModelProgress.AsFinal(own);
+        double amountPerStep = progress.Amount / Math.Max(1, own.ContainedSteps);
+        return progress.LeadOver(final) > amountPerStep * StalenessBound(at);
+    }
+}
