@@ -129,7 +129,7 @@ public sealed class DpwaTorchAdapter : IDisposable
         try
         {
             Connection = join(_parameters);
-            Order = WorldSize > 1 ? new(Connection.Worker) : null;
+            Order = WorldSize > 1 ? Connection.Worker.NewCheckpointOrder() : null;
             _parameters.Log = Connection.Worker.Log;
             if (WorldSize > 1 && typeof(Tensor).Assembly.GetCustomAttribute<DebuggableAttribute>() is not { IsJITOptimizerDisabled: true })
                 Connection.Worker.Log.TorchSharpIsUnprotected();

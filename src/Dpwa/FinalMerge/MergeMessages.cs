@@ -12,7 +12,7 @@ namespace Dpwa.FinalMerge;
 
 /// <summary>A description of a worker's last model, which is enough to find out whether it is stale or an outlier.</summary>
 /// <param name="Info">Its version.</param>
-/// <param name="Ledger">The work that it contains.</param>
+/// <param name="Ledger">The steps that it contains.</param>
 /// <param name="HasResidual">Whether the worker has a residual that is not private.</param>
 /// <param name="Size">The squared norm of the model.</param>
 /// <param name="Sketch">Its <see cref="ParameterSketch"/>, folded to a kilobyte. Distances have a standard error of 4.4 %.</param>

@@ -88,7 +88,7 @@ internal sealed class ProfileJudge(
         }
     }
 
-    /// <summary>Returns true if a peer's anchor has work that the final model needs, so that its residual is not enough.</summary>
+    /// <summary>Returns true if a peer's anchor has steps that the final model needs, so that its residual is not enough.</summary>
     private static bool NeedsWeights(Ledger own, Ledger peer)
     {
         var withResidual = new Ledger();

@@ -14,7 +14,7 @@ namespace Dpwa.FinalMerge;
 /// accepts the model that a peer has announced, or computes the mean if the <see cref="EndRules"/> make this worker
 /// the saver. After that, <see cref="Saving"/> takes over.
 /// <para>
-/// There are two views of the run's membership table. <see cref="Record"/> hides the final models and savers that this worker has
+/// There are two views of the run's membership table. <see cref="View"/> hides the final models and savers that this worker has
 /// rejected, so the choice of a model or a saver uses it. <c>members.View</c> is unfiltered, and tells what the
 /// peers are doing. Each read of either may return a newer view, so decisions that must agree with each other share one
 /// local <c>view</c>.
@@ -72,7 +72,7 @@ internal sealed class RunEnd(
     /// <summary>
     /// The membership table without the final models that this worker rejects, and without the savers that have timed out.
     /// </summary>
-    public MergeView Record => _filter.Apply(members.View, Result);
+    public MergeView View => _filter.Apply(members.View, Result);
 
     /// <summary>Whether a peer has yet to get a result. This worker may have what it needs, or may be its only route.</summary>
     public bool IsNeeded => members.View.Awaited.Any(AwaitsResult);
@@ -82,7 +82,7 @@ internal sealed class RunEnd(
 
     /// <summary>
     /// Whether this worker's model is an anchor that the workers share, plus a <see cref="Residual"/> of unsent progress, as with
-    /// sparse gossip. It then already contains most of the peers' work.
+    /// sparse gossip. It then already contains most of the peers' steps.
     /// </summary>
     private bool HasResidual => own.Residual is not null;
 
@@ -95,7 +95,7 @@ internal sealed class RunEnd(
     /// <summary>Moves this worker to its next stage, and returns that. A successor announces the model that it has accepted.</summary>
     public RunStage Apply(EndEvent happened, MergeView? view = null)
     {
-        RunStage next = EndRules.Next(view ?? Record, happened);
+        RunStage next = EndRules.Next(view ?? View, happened);
         heartbeats.Publish(self => self with { Stage = next, Announced = next == RunStage.Saver ? Result : self.Announced });
         return next;
     }
@@ -114,7 +114,7 @@ internal sealed class RunEnd(
 
         if (Result is not null)
             await LetPeersDownloadAsync().ConfigureAwait(false);
-        else if (Request.IsLeaving && Record.Saved is null && watch.EndedBy is null)
+        else if (Request.IsLeaving && View.Saved is null && watch.EndedBy is null)
             await method.HandOverAsync().ConfigureAwait(false);
     }
 
@@ -122,7 +122,7 @@ internal sealed class RunEnd(
     public async Task ObtainWeightsAsync()
     {
         bool hasWeights = await download.TryAsync(Result!).ConfigureAwait(false);
-        if (!hasWeights && Record.Self.Stage == RunStage.Saver)
+        if (!hasWeights && View.Self.Stage == RunStage.Saver)
             await MergeAsync(Result!.Id.Nonce, mayWrite: static () => true).ConfigureAwait(false);
     }
 
@@ -148,7 +148,7 @@ internal sealed class RunEnd(
             // Read first, so that a change during the attempt ends the wait below.
             MembershipSnapshot seen = heartbeats.View;
             TrainerWait wait = BeginOrContinueWait();
-            MergeView view = Record;
+            MergeView view = View;
             wait.Observe(view);
             if (wait.IsStranded)
             {
@@ -181,7 +181,7 @@ internal sealed class RunEnd(
         if (members.View.AnyIs(RunStage.Saver) || !members.View.AnyIs(RunStage.Training))
             await FreezeAsync().ConfigureAwait(false);
 
-        WorkerEntry? announcement = AnnouncementIn(Record);
+        WorkerEntry? announcement = AnnouncementIn(View);
         if (announcement is not null)
         {
             bool isAccepted = await TryAcceptAsync(announcement).ConfigureAwait(false);
@@ -190,7 +190,7 @@ internal sealed class RunEnd(
         }
 
         // During a failed download, another saver may have appeared. Its model is tried first, in the next attempt.
-        MergeView view = Record;
+        MergeView view = View;
         if (AnnouncementIn(view)?.Id != announcement?.Id)
             return Attempt.MustWait;
         if (view.Saved is not null)
@@ -255,7 +255,7 @@ internal sealed class RunEnd(
 
     /// <summary>After a failed download, returns true if this worker must leave, or the saver can still save its model.</summary>
     private bool MayEndWithOwnWeights(WorkerEntry saver) =>
-        Request.IsLeaving || Record.Awaited.Any(peer => peer.Id == saver.Id && peer.HoldsModel);
+        Request.IsLeaving || View.Awaited.Any(peer => peer.Id == saver.Id && peer.HoldsModel);
 
     /// <summary>Averages, and announces the result. A final model that has come from the relay stays as it is.</summary>
     /// <param name="nonce">The nonce of an earlier saver's final model, if there was one.</param>
@@ -268,7 +268,7 @@ internal sealed class RunEnd(
         if (final is null)
             return;
 
-        Announcement = Record.Self with { Announced = final };
+        Announcement = View.Self with { Announced = final };
         heartbeats.Publish(self => self with { Announced = final, Accepted = final.Id.Nonce, HoldsModel = true });
     }
 
@@ -289,7 +289,7 @@ internal sealed class RunEnd(
         };
     }
 
-    /// <summary>Returns true if any peer may have work that the final model must not lack, so that none is skipped.</summary>
+    /// <summary>Returns true if any peer may have steps that the final model must not lack, so that none is skipped.</summary>
     private bool NeedsAllPeers()
     {
         // With non-IID data, each worker has learned something that the others have not.
@@ -300,12 +300,12 @@ internal sealed class RunEnd(
         if (Ledger.IsFull)
             return false;
 
-        // Without a shared anchor, the missing work may be in the model of any peer.
+        // Without a shared anchor, the missing steps may be in the model of any peer.
         if (!HasResidual)
             return true;
 
         // With one, all residuals are needed only to complete a plan, and a run that was stopped early does not complete it.
-        return Ledger.Plan.Exists && Record.Stop is null;
+        return Ledger.Plan.Exists && View.Stop is null;
     }
 
     /// <summary>Ends the updates from peers, and lets the saver ask for the model.</summary>
@@ -346,9 +346,9 @@ internal sealed class RunEnd(
             return true;
 
         // A peer that still trains is worth waiting for only if it will stop after its present step.
-        bool stopsSoon = Result!.Id.IsComplete || Record.Stop is not null;
+        bool stopsSoon = Result!.Id.IsComplete || View.Stop is not null;
         if (!stopsSoon || _wait!.HasExpired)
             return false;
-        return context.Now < _mergeBegan + EndRequest.TimeToEnd && !Record.All.Any(worker => worker.HasStoppedWaiting);
+        return context.Now < _mergeBegan + EndRequest.TimeToEnd && !View.All.Any(worker => worker.HasStoppedWaiting);
     }
 }

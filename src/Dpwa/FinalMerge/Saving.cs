@@ -50,7 +50,7 @@ internal sealed class Saving(
     public event Action? Confirmed;
 
     /// <summary>Whether this worker is the saver.</summary>
-    public bool Saves => Record.Self.Stage == RunStage.Saver;
+    public bool Saves => View.Self.Stage == RunStage.Saver;
 
     /// <summary>Whether this worker must write the current save.</summary>
     public bool IsDue => Saves && !Has(_save);
@@ -59,7 +59,7 @@ internal sealed class Saving(
     public bool HasStandbys { get; private set; }
 
     /// <summary>Whether the saver has confirmed a save, or has released the others.</summary>
-    public bool IsSettled => Record.Saved is not null;
+    public bool IsSettled => View.Saved is not null;
 
     /// <summary>Whether the saver begins another run, so that all workers need its weights.</summary>
     public bool GoesOn => Has(TrainsAgain);
@@ -72,16 +72,16 @@ internal sealed class Saving(
     {
         get
         {
-            SavedResult? saved = _own ?? Record.Saved;
+            SavedResult? saved = _own ?? View.Saved;
             if (saved is not null)
                 return (saved.Worker, saved.Path is "" ? null : saved.Path);
-            if (EndRules.SaverIn(Record) is { Stage: RunStage.Saver } saver)
+            if (EndRules.SaverIn(View) is { Stage: RunStage.Saver } saver)
                 return (saver.Name, null);
             return (end.Announcement!.Name, null);
         }
     }
 
-    private MergeView Record => _last ?? end.Record;
+    private MergeView View => _last ?? end.View;
 
     private bool IsOver => _last is not null || context.IsClosing;
 
@@ -154,7 +154,7 @@ internal sealed class Saving(
                 context.Log.Visible.SavesTo(shown);
         }
 
-        if (!Record.Self.HoldsModel)
+        if (!View.Self.HoldsModel)
             context.Log.Visible.SavesOwnWeights();
         Publish(shown, _save);
         Confirmed?.Invoke();
@@ -172,23 +172,23 @@ internal sealed class Saving(
     /// <summary>Ends this worker's part, because it shuts down or trains on. That confirms nothing.</summary>
     public void End()
     {
-        _last = Record;
+        _last = View;
         file.Close();
     }
 
-    private bool Has(uint save) => Record.Saved?.Saves.Contains(save) is true;
+    private bool Has(uint save) => View.Saved?.Saves.Contains(save) is true;
 
     /// <summary>Returns true if the saver has released its standbys, or has vanished after a save.</summary>
     private bool IsSaverDone()
     {
         if (GoesOn || Has(Ended))
             return true;
-        return IsSettled && !Record.AnyIs(RunStage.Saver);
+        return IsSettled && !View.AnyIs(RunStage.Saver);
     }
 
     private bool IsNeededByStandby()
     {
-        MergeView view = Record;
+        MergeView view = View;
         WorkerEntry[] standbys = Array.FindAll(view.Awaited, peer => peer.Stage == RunStage.Standby);
         if (standbys.Any(peer => peer.KnownSaves < view.Saved?.Saves.Length))
             return true;
@@ -213,7 +213,7 @@ internal sealed class Saving(
         {
             // A saver that shuts down sends its confirmation and its departure in one message. The membership table is read
             // before the condition, so that this worker cannot see only the departure, and save again.
-            MergeView view = Record;
+            MergeView view = View;
             if (isDone())
             {
                 Confirmed?.Invoke();
@@ -236,7 +236,7 @@ internal sealed class Saving(
                 continue;
             }
 
-            bool hasNews = block(() => IsOver || isDone() || IsLate() || EndRules.SaverIn(Record).Id != saver.Id, limit);
+            bool hasNews = block(() => IsOver || isDone() || IsLate() || EndRules.SaverIn(View).Id != saver.Id, limit);
             if (!hasNews)
                 return false;
         }

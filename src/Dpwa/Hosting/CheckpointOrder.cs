@@ -1,13 +1,15 @@
 using Dpwa.Checkpoints;
+using Dpwa.Membership;
 using Dpwa.Progress;
 using Dpwa.Reconciliation;
+using Dpwa.Replication;
 
 namespace Dpwa.Hosting;
 
 /// <summary>
 /// Keeps a shared checkpoint from going back in time. A worker that comes out of a long evaluation has the oldest model, and saves last.
 /// </summary>
-internal sealed class CheckpointOrder(Worker worker)
+internal sealed class CheckpointOrder(Heartbeats heartbeats, ReplicaHistory history)
 {
     private const string Key = "dpwa.work";
 
@@ -17,14 +19,14 @@ internal sealed class CheckpointOrder(Worker worker)
     /// <summary>The metadata with the run, and the steps of all workers in the live model.</summary>
     public KeyValuePair<string, string> Entry => new(Key, $"{Run} {ContainedSteps}");
 
-    private string Run => $"{worker.Parts.Heartbeats.Id.Value:x8}";
+    private string Run => $"{heartbeats.Id.Value:x8}";
 
-    private long ContainedSteps => worker.Parts.History.LiveLedger(new Ledger()).ContainedSteps;
+    private long ContainedSteps => history.LiveLedger(new Ledger()).ContainedSteps;
 
     /// <summary>Returns true if a peer has saved more steps of this run at a path. The final model is never behind.</summary>
     public bool IsBehind(string path)
     {
-        if (worker.Parts.Heartbeats.View.Self.HoldsModel)
+        if (heartbeats.View.Self.HoldsModel)
             return false;
         if (!File.Exists(path) || File.GetLastWriteTimeUtc(path) < _began)
             return false;

@@ -43,7 +43,7 @@ internal sealed class EndedRun
         Offer = offer;
         EndsRun = endsRun;
 
-        string? endedBy = watch.EndedBy ?? end.Record.Saved?.Worker;
+        string? endedBy = watch.EndedBy ?? end.View.Saved?.Worker;
         Result = new MergeResult(context.Name, end.Result is null ? null : NewSaving())
         {
             ExitCode = endsRun && endedBy is null ? 1 : 0,

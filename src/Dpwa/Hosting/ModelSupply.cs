@@ -40,14 +40,14 @@ internal sealed class ModelSupply(
         ModelOffer offer = Offer;
         Snapshot? final = offer.IsMerged ? Final?.Weights : null;
         RunDescription run = entry.Describe();
-        MembershipMessage counts = run.Record;
+        MembershipMessage counts = run.Members;
         StopRequest? stop = heartbeats.View.Stop;
         if (offer.IsFinal && counts.Entries is [var (first, _), ..])
             counts = counts with { Entries = [(first with { Announced = Final?.Model }, 0), .. counts.Entries.Skip(1)], Stop = stop };
         else if (offer.IsMerged && stop is { Suspends: true })
             counts = counts with { Stop = stop };
 
-        return new(offer, final?.Sequence ?? 0, live.InfiniteTensor ?? "", replica.Layout, run with { Record = counts });
+        return new(offer, final?.Sequence ?? 0, live.InfiniteTensor ?? "", replica.Layout, run with { Members = counts });
     }
 
     /// <summary>Tells the relay of a checkpoint now, because it reads a manifest only once in each of its intervals.</summary>

@@ -9,7 +9,7 @@ using Dpwa.Storage;
 namespace Dpwa.Hosting;
 
 /// <summary>
-/// Keeps the work of a worker that is cut off from its peers at the end of a run. With a token, the next start continues from it without
+/// Keeps the model of a worker that is cut off from its peers at the end of a run. With a token, the next start continues from it without
 /// the program's help. The training is over by then, so it needs no state of the optimizer.
 /// </summary>
 /// <remarks>

@@ -134,6 +134,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             NeighboringCheckpoints.Compare(path, state, Entry.Rollback);
     }
 
+    public CheckpointOrder NewCheckpointOrder() => new(Parts.Heartbeats, Parts.History);
+
     /// <summary>Changes the hashes of this worker's data that the peers compare; see <see cref="DataCheck"/>.</summary>
     public void DescribeData(Func<DataHashes, DataHashes> change) => Session.Data.Describe(change(Session.Data.Own));
 
@@ -379,7 +381,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         // Without a token, a program that the user starts again is a new run.
         if (!Parts.Start.IsReturning || Parts.Heartbeats.Id.Number > 1)
             return false;
-        if (Parts.Heartbeats.View.Alive.Any(peer => peer.Steps > 0))
+        if (Parts.Heartbeats.View.Alive.Any(peer => peer.HasStepped))
             return false;
 
         // If a later training of the program is suspended, the job has not come to its checkpoint yet.

@@ -111,7 +111,7 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
     }
 
     private static DataHashes[] HashesOfTrainers(MembershipSnapshot members) =>
-        [.. members.All.Where(worker => worker.HasJoined && worker.Steps > 0).Select(worker => worker.Data)];
+        [.. members.All.Where(worker => worker.HasJoined && worker.HasStepped).Select(worker => worker.Data)];
 
     /// <summary>Returns true if a hash contradicts any of the others. It avoids LINQ, which would allocate during training.</summary>
     private static bool ContradictsAny(StableHash dataset, StableHash[] others)

@@ -93,7 +93,7 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     {
         if (RefusalForDifferences(run) is { } refusal)
             return refusal;
-        bool isSuspended = run.IsOrphaned && run.Run.Record.Stop is { Suspends: true };
+        bool isSuspended = run.IsOrphaned && run.Run.Members.Stop is { Suspends: true };
         return isSuspended ? RefusalBySuspendedRun(run.Run.Origin, "continue from the relay's model") : null;
     }
 

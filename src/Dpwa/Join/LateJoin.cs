@@ -193,7 +193,7 @@ internal sealed class LateJoin(
             return context.Peers.Record(source.Id);
 
         // If the saver is behind NAT, any peer that has begun to train has its weights too.
-        IEnumerable<ulong> training = heartbeats.View.Live.Where(peer => peer.Steps > 0).Select(peer => peer.Id);
+        IEnumerable<ulong> training = heartbeats.View.Live.Where(peer => peer.HasStepped).Select(peer => peer.Id);
         return context.Peers.Record(training.Prepend(source.Id).FirstOrDefault(transport.IsConnected, defaultValue: source.Id));
     }
 

@@ -13,7 +13,7 @@ namespace Dpwa.Join;
 internal readonly record struct ProbedPeer(ulong Id, Response<ModelInfo> Pong);
 
 /// <summary>The result of a <see cref="PeerProbe"/>.</summary>
-/// <param name="Peers">The peers that were asked. Those that have responded come first, ordered from the most work to the least.</param>
+/// <param name="Peers">The peers that were asked. Those that have responded come first, ordered from the most steps to the fewest.</param>
 /// <param name="Found">
 /// The manifest of the most advanced peer, or that of the relay if no peer has trained. It is null if it was not needed, could
 /// not be fetched, or describes a run that this worker cannot join.
@@ -23,7 +23,7 @@ internal sealed record ProbeResult(ProbedPeer[] Peers, Manifest? Found = null);
 /// <summary>Asks the peers for their progress before the first step. Their responses also carry the method of the run.</summary>
 /// <remarks>
 /// A starting worker does not know whether its run is already in progress. One random peer cannot tell it, because that
-/// peer may be a newcomer too. So the probe pings many peers at once, sorts them by the work in their models, and
+/// peer may be a newcomer too. So the probe pings many peers at once, sorts them by the steps in their models, and
 /// fetches the <see cref="Manifest"/> of the most advanced one. If none has trained, it asks the relay instead. The
 /// probe copies no weights; <see cref="LateJoin"/> does that with its result.
 /// </remarks>
@@ -47,7 +47,7 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
         while (addresses is { IsStarting: true } && context.Now < deadline)
             await context.PauseAsync(RetryDelay).ConfigureAwait(false);
 
-        HashSet<ulong> trainers = [.. heartbeats.View.Live.Where(peer => peer.Steps > 0).Select(peer => peer.Id)];
+        HashSet<ulong> trainers = [.. heartbeats.View.Live.Where(peer => peer.HasStepped).Select(peer => peer.Id)];
         ulong[] candidates = ChooseCandidates(trainers);
         ulong[] connected = [.. transport.ConnectedPeers];
         if (timeout <= TimeSpan.Zero)

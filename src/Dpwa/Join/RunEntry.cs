@@ -60,7 +60,7 @@ internal sealed class RunEntry(
             return run with { Header = run.Header.Run.IsResumable ? run.Header : default };
         return run with
         {
-            Record = run.Record with { MainState = heartbeats.View.MainState },
+            Members = run.Members with { MainState = heartbeats.View.MainState },
             Schedules = _ownParts[(int)ProgramPart.Schedules],
             History = _ownParts[(int)ProgramPart.History],
         };
@@ -72,7 +72,7 @@ internal sealed class RunEntry(
     /// <param name="hasWeights">false if this worker keeps its own weights, and so its own schedules.</param>
     public void Apply(RunDescription run, bool isLive, bool hasWeights = true)
     {
-        heartbeats.History.Restore(run.Record);
+        heartbeats.History.Restore(run.Members);
         heartbeats.Identity.CountVote(run.Header.Method.Saved);
         foreach (StableHash dataset in run.Datasets)
             currentData().Remember(dataset);
@@ -87,9 +87,9 @@ internal sealed class RunEntry(
 
         // The run has no workers whose heartbeats could tell its ID, its age and its end, so these come from the description.
         uint resumedId = run.Header.Run.IsResumable ? run.Header.Run.Value : 0;
-        heartbeats.History.Resume(resumedId, run.Record.Age);
-        history.Final = run.Record.Entries.Select(one => one.Entry.Announced).FirstOrDefault();
-        if (run.Record.Stop is { Suspends: false } stop)
+        heartbeats.History.Resume(resumedId, run.Members.Age);
+        history.Final = run.Members.Entries.Select(one => one.Entry.Announced).FirstOrDefault();
+        if (run.Members.Stop is { Suspends: false } stop)
             heartbeats.Publish(stop);
     }
 

@@ -39,13 +39,13 @@ internal sealed class HeartbeatPacing
     }
 
     /// <summary>Returns true if the caller must now send the whole membership table on all of its connections.</summary>
-    public bool TakeBroadcast(MembershipMessage record, int connections, TimeSpan now)
+    public bool TakeBroadcast(MembershipMessage message, int connections, TimeSpan now)
     {
         if (!_hasUrgentChange)
             return false;
         if (IsLimited && BroadcastAt is null)
         {
-            double seconds = MembershipFormat.Encode(record).Length * connections / BytesPerSecond;
+            double seconds = MembershipFormat.Encode(message).Length * connections / BytesPerSecond;
             BroadcastAt = now + TimeSpan.FromSeconds(seconds / MaxShareOfLink);
         }
 

@@ -25,7 +25,7 @@ internal sealed class HeartbeatReceiver(
     /// <summary>Checks the sender of a link's last message. If it belongs to this run, the two agree on the run's ID.</summary>
     /// <returns>The reason to reject the sender; null if it belongs to this run.</returns>
     public RefusalReason? Admit(Link link) =>
-        shared.Use((Receiver: this, Link: link), static (record, call) => call.Receiver.AdmitTo(record, call.Link));
+        shared.Use((Receiver: this, Link: link), static (table, call) => call.Receiver.AdmitTo(table, call.Link));
 
     /// <summary>
     /// Merges the membership table in the heartbeat or goodbye that has just arrived, and replies if the peer expects it.
@@ -34,10 +34,10 @@ internal sealed class HeartbeatReceiver(
     public void Received(Link link)
     {
         // The training thread may begin the next run at any time, so remember the run to which the sender was admitted.
-        (MembershipTable record, RefusalReason? refusal) = shared.Use(current => (current, AdmitTo(current, link)));
+        (MembershipTable table, RefusalReason? refusal) = shared.Use(current => (current, AdmitTo(current, link)));
         if (refusal is null)
-            MergeInto(record, link);
-        if (record.Saved is not null)
+            MergeInto(table, link);
+        if (table.Saved is not null)
             HeardOfSaves();
         if (refusal is not null)
             LogRejection(link, refusal.Value);
@@ -56,32 +56,32 @@ internal sealed class HeartbeatReceiver(
     /// <summary>Keeps the last heartbeat of a run, for peers that still wait for that run to end.</summary>
     public void RememberRun(RunId id, byte[] lastHeartbeat) => _previous = new(id, lastHeartbeat);
 
-    private RefusalReason? AdmitTo(MembershipTable record, Link link)
+    private RefusalReason? AdmitTo(MembershipTable table, Link link)
     {
         Envelope message = link.Message.Envelope;
         var theirs = RunHeader.Of(link);
 
         // A sender that is not a peer can only read the model.
         RefusalReason? ofExperiment = link.Worker is null ? null : experiments.RefusalOf(message.Sender, theirs);
-        RefusalReason? refusal = identity.Meet(theirs, record.Knows(message.Sender, message.Incarnation), ofExperiment);
-        if (refusal is null && liveness.IsTracking && record.HasRestarted(message.Sender, message.Incarnation))
+        RefusalReason? refusal = identity.Meet(theirs, table.Knows(message.Sender, message.Incarnation), ofExperiment);
+        if (refusal is null && liveness.IsTracking && table.HasRestarted(message.Sender, message.Incarnation))
             MarkRestarted(message.Sender);
 
         // In a sweep, a peer may still be in the previous trial. Wait for it, or it would never catch up with this worker.
         bool isOneRunBehind = theirs.Run.Value != 0 && theirs.Run.NextNumber == identity.Id.Number;
         if (isOneRunBehind && message.Type != MessageType.Goodbye)
-            record.MarkComing(message.Sender);
+            table.MarkComing(message.Sender);
         if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms or RefusalReason.OtherExperiment)
             Exclude(message.Sender);
         return refusal;
     }
 
     // These two are methods so that AdmitTo, which runs for every request, allocates no closure.
-    private void MarkRestarted(ulong peer) => shared.Edit(record => record.MarkRestarted(peer));
+    private void MarkRestarted(ulong peer) => shared.Edit(table => table.MarkRestarted(peer));
 
-    private void Exclude(ulong peer) => shared.Edit(record => record.Exclude(peer));
+    private void Exclude(ulong peer) => shared.Edit(table => table.Exclude(peer));
 
-    private void MergeInto(MembershipTable record, Link link)
+    private void MergeInto(MembershipTable table, Link link)
     {
         if (link.Message.Fields.Rest.IsEmpty)
             return;
@@ -90,10 +90,10 @@ internal sealed class HeartbeatReceiver(
         sender.Start();
         shared.Edit(current =>
         {
-            bool isUrgent = record.Merge(theirs);
+            bool isUrgent = table.Merge(theirs);
             if (isUrgent)
                 pacing.AddUrgentChange();
-            if (record == current)
+            if (table == current)
                 history.MarkBegunBy(endpoint.Now - theirs.Age);
         });
     }
@@ -103,7 +103,7 @@ internal sealed class HeartbeatReceiver(
         if (_previous is { } previous && previous.Id.Meet(theirs.Run, isKnown: false) is not null)
             return previous.LastHeartbeat;
 
-        // The reply needs no record, because its header is enough for the peer to see why it was rejected.
+        // The reply needs no table, because its header is enough for the peer to see why it was rejected.
         return endpoint.Encode(new RawMessage(MessageType.HeartbeatReply), to: 0);
     }
 

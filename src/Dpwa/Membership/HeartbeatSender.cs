@@ -23,7 +23,7 @@ internal sealed class HeartbeatSender
     private static readonly TimeSpan PausePerEntry = TimeSpan.FromMilliseconds(1);
 
     private readonly RpcEndpoint _endpoint;
-    private readonly SharedMembership _record;
+    private readonly SharedMembership _shared;
     private readonly PeerLiveness _liveness;
     private readonly RunHistory _history;
     private readonly HeartbeatPacing _pacing;
@@ -31,10 +31,10 @@ internal sealed class HeartbeatSender
     private readonly Alarm _alarm;
     private bool _mustRedial;
 
-    public HeartbeatSender(RpcEndpoint endpoint, SharedMembership record, PeerLiveness liveness, RunHistory history, HeartbeatPacing pacing)
+    public HeartbeatSender(RpcEndpoint endpoint, SharedMembership shared, PeerLiveness liveness, RunHistory history, HeartbeatPacing pacing)
     {
         _endpoint = endpoint;
-        _record = record;
+        _shared = shared;
         _liveness = liveness;
         _history = history;
         _pacing = pacing;
@@ -62,7 +62,7 @@ internal sealed class HeartbeatSender
     public void Wake()
     {
         _alarm.Ring();
-        _record.NotifyChanged();
+        _shared.NotifyChanged();
     }
 
     /// <summary>Makes the loop retry unreachable peers without their backoff. Call it during an edit.</summary>
@@ -71,31 +71,31 @@ internal sealed class HeartbeatSender
     /// <summary>Keeps the membership table from filling a slow link at the end of this run. See <see cref="HeartbeatPacing"/>.</summary>
     public void Pace(double bytesPerSecond)
     {
-        _record.Use(_ => _pacing.BytesPerSecond = bytesPerSecond);
+        _shared.Use(_ => _pacing.BytesPerSecond = bytesPerSecond);
         ConnectToLowestRank();
     }
 
     /// <summary>Sends a heartbeat that needs no reply on all connections.</summary>
     public void SendToAll(byte[] message)
     {
-        foreach (Link link in _targets.Open())
+        foreach (Link link in _targets.OpenLinks())
             link.SendHeartbeat(message, expectsReply: false);
     }
 
     /// <summary>Encodes the current record under the lock, so that it belongs to the same run as the message's header.</summary>
-    public byte[] Encode(MessageType type) => _record.Use(record => Encode(type, record.ToMessage()));
+    public byte[] Encode(MessageType type) => _shared.Use(table => Encode(type, table.ToMessage()));
 
-    private byte[] Encode(MessageType type, MembershipMessage record) =>
-        _endpoint.Encode(new RawMessage(type, MembershipFormat.Encode(record with { Age = _history.Age })), to: 0);
+    private byte[] Encode(MessageType type, MembershipMessage message) =>
+        _endpoint.Encode(new RawMessage(type, MembershipFormat.Encode(message with { Age = _history.Age })), to: 0);
 
     /// <summary>With pacing, peers forward changes late, so the likely saver needs to hear this worker's changes directly.</summary>
     private void ConnectToLowestRank()
     {
-        MembershipSnapshot view = _record.View;
+        MembershipSnapshot view = _shared.View;
         WorkerEntry? lowest = view.Live.MinBy(peer => peer.Rank);
         if (lowest is null || lowest.Rank >= view.Self.Rank)
             return;
-        if (_targets.Open().Any(link => link.Peer == lowest.Id))
+        if (_targets.OpenLinks().Any(link => link.Peer == lowest.Id))
             return;
         if (_endpoint.Peers.Record(lowest.Id) is { IsUnreachable: false } peer)
             _endpoint.RunInBackground(() => _endpoint.Connections.TryOpenAsync(peer).AsTask());
@@ -114,50 +114,50 @@ internal sealed class HeartbeatSender
             bool isTick = _endpoint.Now >= nextTick;
             if (isTick)
                 nextTick = _endpoint.Now + Interval;
-            Link[] links = _targets.Open();
+            Link[] links = _targets.OpenLinks();
             WorkerEntry[] lateStarters = _liveness.FindLateStarters();
-            Beat beat = _record.Use(record => Prepare(record, links, lateStarters, isTick));
+            Beat beat = _shared.Use(table => Prepare(table, links, lateStarters, isTick));
             Send(beat, links);
-            _record.NotifyChanged();
+            _shared.NotifyChanged();
             if (beat.Audience == Audience.All)
                 await _endpoint.PauseAsync(beat.Entries * PausePerEntry).ConfigureAwait(false);
         }
     }
 
     /// <summary>Brings the membership table up to date, and encodes the messages that are due.</summary>
-    private Beat Prepare(MembershipTable record, Link[] links, WorkerEntry[] lateStarters, bool isTick)
+    private Beat Prepare(MembershipTable table, Link[] links, WorkerEntry[] lateStarters, bool isTick)
     {
         if (isTick)
-            _record.Edit(Tick);
+            _shared.Edit(Tick);
         _liveness.Update(links, lateStarters);
         if (_mustRedial)
             _targets.RetryAll();
         _mustRedial = false;
 
-        MembershipMessage message = record.ToMessage();
+        MembershipMessage message = table.ToMessage();
         Audience audience = ChooseAudience(message, links.Length, isTick);
-        bool sendsRecord = audience != Audience.Nobody && links.Length > 0;
+        bool sendsTable = audience != Audience.Nobody && links.Length > 0;
         bool sendsOwnEntry = _pacing.TakeOwnEntry();
         return new(
             audience,
             OwnEntry: sendsOwnEntry ? Encode(MessageType.HeartbeatReply, message with { Entries = [message.Entries[0]] }) : null,
-            WholeRecord: sendsRecord ? Encode(MessageType.Heartbeat, message) : [],
+            WholeTable: sendsTable ? Encode(MessageType.Heartbeat, message) : [],
             message.Entries.Count,
-            record.Ticks,
-            record.RecentlyHeard());
+            table.Ticks,
+            table.RecentlyHeard());
     }
 
-    private void Tick(MembershipTable record)
+    private void Tick(MembershipTable table)
     {
-        bool wasStalled = record.Self.IsStalled;
-        record.Tick();
-        if (record.Self.IsStalled != wasStalled)
+        bool wasStalled = table.Self.IsStalled;
+        table.Tick();
+        if (table.Self.IsStalled != wasStalled)
             _pacing.AddUrgentChange();
     }
 
-    private Audience ChooseAudience(MembershipMessage record, int connections, bool isTick)
+    private Audience ChooseAudience(MembershipMessage message, int connections, bool isTick)
     {
-        bool isBroadcastDue = _pacing.TakeBroadcast(record, connections, _endpoint.Now);
+        bool isBroadcastDue = _pacing.TakeBroadcast(message, connections, _endpoint.Now);
         if (isBroadcastDue)
             return Audience.All;
         return isTick ? Audience.Few : Audience.Nobody;
@@ -173,7 +173,7 @@ internal sealed class HeartbeatSender
             _ => [],
         };
         foreach (Link link in recipients)
-            link.SendHeartbeat(beat.WholeRecord, expectsReply: true);
+            link.SendHeartbeat(beat.WholeTable, expectsReply: true);
         if (beat.OwnEntry is not null)
         {
             foreach (Link link in links.Except(recipients))
@@ -193,5 +193,5 @@ internal sealed class HeartbeatSender
 
     /// <summary>The work of one iteration, which is prepared under the lock and done outside of it.</summary>
     private readonly record struct Beat(
-        Audience Audience, byte[]? OwnEntry, byte[] WholeRecord, int Entries, long Tick, HashSet<ulong> RecentlyHeard);
+        Audience Audience, byte[]? OwnEntry, byte[] WholeTable, int Entries, long Tick, HashSet<ulong> RecentlyHeard);
 }

@@ -28,7 +28,7 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
     private long _dialedAt = -1;
 
     /// <summary>Returns the connections to peers that take heartbeats.</summary>
-    public Link[] Open() => [.. endpoint.Connections.All().Where(link => link is { TakesHeartbeats: true, HasEnded: false })];
+    public Link[] OpenLinks() => [.. endpoint.Connections.All().Where(link => link is { TakesHeartbeats: true, HasEnded: false })];
 
     /// <summary>Returns the next connections in round-robin order, skipping those that have just carried a heartbeat.</summary>
     public Link[] Next(Link[] links, int count, TimeSpan quietSince)
@@ -70,7 +70,7 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
                 BackOff(id, tick);
                 needsAny = false;
                 dialsLeft--;
-                endpoint.RunInBackground(() => OpenAsync(peer));
+                endpoint.RunInBackground(() => ConnectAsync(peer));
             }
         }
     }
@@ -93,7 +93,7 @@ internal sealed class HeartbeatTargets(RpcEndpoint endpoint, Action<Link> opened
         _retries[id] = (tick + pause, pause);
     }
 
-    private async Task OpenAsync(PeerRecord peer)
+    private async Task ConnectAsync(PeerRecord peer)
     {
         if (await endpoint.Connections.TryOpenAsync(peer).ConfigureAwait(false) is { } link)
             opened(link);

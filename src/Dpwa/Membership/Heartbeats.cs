@@ -14,7 +14,7 @@ namespace Dpwa.Membership;
 internal sealed class Heartbeats
 {
     private readonly RpcEndpoint _endpoint;
-    private readonly SharedMembership _record;
+    private readonly SharedMembership _shared;
     private readonly HeartbeatPacing _pacing = new();
     private readonly string _host;
     private bool _isClosed;
@@ -30,23 +30,23 @@ internal sealed class Heartbeats
         _endpoint = endpoint;
         Rank = rank;
         _host = string.Concat(host.Where(char.IsAscii).Take(MembershipFormat.MaxHost));
-        _record = new(NewRecord());
+        _shared = new(NewTable());
 
         // A fresh worker draws a random run ID. A restarted one instead joins whichever run it finds, even one that has
         // ended.
         Identity = new(endpoint, number, isReturning ? RunPrecedence.Returning : RunPrecedence.Drawn);
         Experiments = new PeerExperiments(endpoint, Identity);
-        History = new(endpoint, _record, Identity);
-        Liveness = new(endpoint, _record, isStarting);
-        Sender = new(endpoint, _record, Liveness, History, _pacing);
-        Receiver = new(endpoint, _record, Identity, Experiments, Liveness, History, _pacing, Sender) { HeardOfSaves = AcknowledgeSaves };
+        History = new(endpoint, _shared, Identity);
+        Liveness = new(endpoint, _shared, isStarting);
+        Sender = new(endpoint, _shared, Liveness, History, _pacing);
+        Receiver = new(endpoint, _shared, Identity, Experiments, Liveness, History, _pacing, Sender) { HeardOfSaves = AcknowledgeSaves };
     }
 
     /// <summary>Occurs on any thread when the membership table has changed.</summary>
     public event Action? Changed
     {
-        add => _record.Changed += value;
-        remove => _record.Changed -= value;
+        add => _shared.Changed += value;
+        remove => _shared.Changed -= value;
     }
 
     /// <summary>This worker's rank.</summary>
@@ -71,7 +71,7 @@ internal sealed class Heartbeats
     public HeartbeatReceiver Receiver { get; }
 
     /// <inheritdoc cref="SharedMembership.View"/>
-    public MembershipSnapshot View => _record.View;
+    public MembershipSnapshot View => _shared.View;
 
     /// <inheritdoc cref="RunIdentity.Id"/>
     public RunId Id => Identity.Id;
@@ -88,7 +88,7 @@ internal sealed class Heartbeats
     /// <summary>
     /// Returns the membership table with this worker's latest step counts, which <see cref="View"/> may lack until the next tick.
     /// </summary>
-    public MembershipSnapshot ViewWithCounts() => _record.RefreshView();
+    public MembershipSnapshot ViewWithCounts() => _shared.RefreshView();
 
     /// <summary>Waits until the membership table is no longer the given one, or for a tick. Shutting down ends the wait too.</summary>
     public async Task WhenChangedAsync(MembershipSnapshot seen)
@@ -111,9 +111,9 @@ internal sealed class Heartbeats
     public void CountStep(long samples, TimeSpan duration)
     {
         // The count and the age change under one lock, so that tracking or the next run cannot begin between them.
-        bool isFirstTrackedStep = _record.Use((owner: this, samples, duration), static (record, step) =>
+        bool isFirstTrackedStep = _shared.Use((owner: this, samples, duration), static (table, step) =>
         {
-            long steps = record.CountStep(step.samples, step.duration);
+            long steps = table.CountStep(step.samples, step.duration);
             step.owner.History.MarkStep();
             return steps == 1 && step.owner.Liveness.IsTracking;
         });
@@ -122,16 +122,16 @@ internal sealed class Heartbeats
     }
 
     /// <summary>Changes this worker's entry, and tells the peers if it differs.</summary>
-    public void Publish(Func<WorkerEntry, WorkerEntry> change) => PublishEdit(record =>
+    public void Publish(Func<WorkerEntry, WorkerEntry> change) => PublishEdit(table =>
     {
-        WorkerEntry before = record.Self;
+        WorkerEntry before = table.Self;
         WorkerEntry after = change(before);
         if (after == before || _isClosed)
             return false;
 
         if (before.Stage == RunStage.Training && after.Stage != RunStage.Training)
             Sender.RequestRedial();
-        record.Publish(after);
+        table.Publish(after);
         bool hasAcceptedFinalModel = after.Accepted != 0;
         if (hasAcceptedFinalModel)
             Identity.MarkEnded();
@@ -139,28 +139,28 @@ internal sealed class Heartbeats
     });
 
     /// <summary>Asks all workers to stop training.</summary>
-    public void Publish(StopRequest stop) => PublishEdit(record => record.Merge(stop));
+    public void Publish(StopRequest stop) => PublishEdit(table => table.Merge(stop));
 
     /// <summary>Tells the peers that the final model has been saved.</summary>
-    public void Publish(SavedResult saved) => PublishEdit(record => record.Merge(saved));
+    public void Publish(SavedResult saved) => PublishEdit(table => table.Merge(saved));
 
     /// <summary>Publishes the next revision of the main process's state.</summary>
     public void Publish(MainState state) =>
-        PublishEdit(record => record.Merge(state with { Revision = record.MainState?.Revision + 1 ?? 0 }));
+        PublishEdit(table => table.Merge(state with { Revision = table.MainState?.Revision + 1 ?? 0 }));
 
     /// <summary>Leaves a run that has ended, and begins the next one of this process.</summary>
     public void BeginNextRun()
     {
-        byte[]? lastHeartbeat = _record.Use(SwitchToNextRun);
+        byte[]? lastHeartbeat = _shared.Use(SwitchToNextRun);
         if (lastHeartbeat is not null)
             Sender.SendToAll(lastHeartbeat);
     }
 
     /// <summary>Leaves the run permanently, and returns the encoded record for the goodbye message.</summary>
-    public byte[] Close() => _record.Use(record =>
+    public byte[] Close() => _shared.Use(table =>
     {
         _isClosed = true;
-        return Leave(record);
+        return Leave(table);
     });
 
     /// <summary>Returns the last heartbeat of the run that has ended; null if the worker has shut down.</summary>
@@ -172,7 +172,7 @@ internal sealed class Heartbeats
         Receiver.RememberRun(Id, lastHeartbeat);
 
         Identity.BeginNextRun();
-        _record.Replace(NewRecord());
+        _shared.Replace(NewTable());
         History.BeginRun();
         _pacing.BytesPerSecond = 0;
         Liveness.ExpectPeers();
@@ -181,19 +181,19 @@ internal sealed class Heartbeats
 
     private byte[] Leave(MembershipTable current)
     {
-        _record.Edit(record => record.Publish(record.Self with { Stage = RunStage.Left }));
+        _shared.Edit(table => table.Publish(table.Self with { Stage = RunStage.Left }));
         return Liveness.IsTracking ? MembershipFormat.Encode(current.ToMessage()) : [];
     }
 
     private void AcknowledgeSaves() =>
-        Publish(self => self with { KnownSaves = _record.Use(record => record.Saved?.Saves.Length ?? 0) });
+        Publish(self => self with { KnownSaves = _shared.Use(table => table.Saved?.Saves.Length ?? 0) });
 
     /// <summary>Edits the membership table. If the function returns true, the change is sent without waiting for a tick.</summary>
     private void PublishEdit(Func<MembershipTable, bool> tryChange)
     {
-        bool hasChanged = _record.TryEdit(record =>
+        bool hasChanged = _shared.TryEdit(table =>
         {
-            if (!tryChange(record))
+            if (!tryChange(table))
                 return false;
             _pacing.AddOwnChange();
             Liveness.ExpectNewPeers();
@@ -205,7 +205,7 @@ internal sealed class Heartbeats
         Sender.Wake();
     }
 
-    private MembershipTable NewRecord()
+    private MembershipTable NewTable()
     {
         DpwaOptions options = _endpoint.Options;
         var self = new WorkerEntry(_endpoint.Name, Rank) { Incarnation = _endpoint.Incarnation, Ranks = options.Ranks, Host = _host };

@@ -81,14 +81,14 @@ internal static class MembershipFormat
     }
 
     /// <summary>Encodes a membership table so that it fits into one message.</summary>
-    public static byte[] Encode(MembershipMessage record)
+    public static byte[] Encode(MembershipMessage message)
     {
-        byte[] detailed = Encode(record, hasDetails: true);
+        byte[] detailed = Encode(message, hasDetails: true);
         if (detailed.Length <= Envelope.MaxContent - byte.MaxValue)
             return detailed;
 
         // A full record with the longest names has no room for the details, which no worker needs to end its run.
-        return Encode(record with { MainState = null }, hasDetails: false);
+        return Encode(message with { MainState = null }, hasDetails: false);
     }
 
     /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
@@ -110,32 +110,32 @@ internal static class MembershipFormat
         return new(entries, stop, saved) { Age = age, MainState = state };
     }
 
-    private static byte[] Encode(MembershipMessage record, bool hasDetails)
+    private static byte[] Encode(MembershipMessage message, bool hasDetails)
     {
-        byte[] bytes = ArrayPool<byte>.Shared.Rent(MaxEndBytes + record.Entries.Count * MaxEntryBytes);
+        byte[] bytes = ArrayPool<byte>.Shared.Rent(MaxEndBytes + message.Entries.Count * MaxEntryBytes);
         var writer = new WireWriter(bytes);
-        WriteEntries(ref writer, record, hasDetails);
-        Write(ref writer, record.Age);
-        WriteSections(ref writer, record);
+        WriteEntries(ref writer, message, hasDetails);
+        Write(ref writer, message.Age);
+        WriteSections(ref writer, message);
 
         byte[] encoded = bytes[..writer.Length];
         ArrayPool<byte>.Shared.Return(bytes);
         return encoded;
     }
 
-    private static void WriteEntries(ref WireWriter writer, MembershipMessage record, bool hasDetails)
+    private static void WriteEntries(ref WireWriter writer, MembershipMessage message, bool hasDetails)
     {
         // There is room for only a few announcements of final models, so those of live workers come first.
         List<WorkerEntry> savers =
         [
-            .. record.Entries
+            .. message.Entries
                 .Where(one => one.Entry.Announced is not null)
                 .OrderBy(one => (one.Silence >= FailureDetector.Dead, one.Entry.Stage))
                 .Select(one => one.Entry)
                 .Take(hasDetails ? MaxAnnounced : 1),
         ];
-        writer.Number(record.Entries.Count);
-        foreach ((WorkerEntry entry, int silence) in record.Entries)
+        writer.Number(message.Entries.Count);
+        foreach ((WorkerEntry entry, int silence) in message.Entries)
         {
             bool announces = savers.Remove(entry);
             WriteEntry(ref writer, entry, BitsOf(entry, announces, hasDetails));
@@ -143,30 +143,30 @@ internal static class MembershipFormat
         }
     }
 
-    private static Sections SectionsOf(MembershipMessage record)
+    private static Sections SectionsOf(MembershipMessage message)
     {
         Sections sections = Sections.None;
-        if (record.Stop is not null)
+        if (message.Stop is not null)
             sections |= Sections.Stop;
-        if (record.Stop is { Suspends: true })
+        if (message.Stop is { Suspends: true })
             sections |= Sections.StopSuspends;
-        if (record.Saved is not null)
+        if (message.Saved is not null)
             sections |= Sections.Saved;
-        if (record.MainState is not null)
+        if (message.MainState is not null)
             sections |= Sections.MainState;
         return sections;
     }
 
-    private static void WriteSections(ref WireWriter writer, MembershipMessage record)
+    private static void WriteSections(ref WireWriter writer, MembershipMessage message)
     {
-        writer.Number((long)SectionsOf(record));
-        if (record.Stop is { } stop)
+        writer.Number((long)SectionsOf(message));
+        if (message.Stop is { } stop)
         {
             writer.Text(stop.Worker);
             writer.Text(Shortened(stop.Reason));
         }
 
-        if (record.Saved is { } saved)
+        if (message.Saved is { } saved)
         {
             saved.Model.Write(ref writer);
             writer.Text(saved.Worker);
@@ -176,7 +176,7 @@ internal static class MembershipFormat
                 writer.Fixed(save);
         }
 
-        if (record.MainState is { } state)
+        if (message.MainState is { } state)
         {
             writer.Fixed(state.Progress);
             writer.Number(Math.Min(state.Revision, MaxCount));

@@ -34,7 +34,7 @@ internal sealed class PeerLiveness(RpcEndpoint endpoint, SharedMembership shared
     public bool IsStarting(string worker) => isStarting(worker);
 
     /// <inheritdoc cref="MembershipTable.MayBeInOutage"/>
-    public bool MayBeInOutage(ulong peer) => shared.Use(peer, static (record, id) => record.MayBeInOutage(id));
+    public bool MayBeInOutage(ulong peer) => shared.Use(peer, static (table, id) => table.MayBeInOutage(id));
 
     /// <summary>Starts to judge peers by their heartbeats. Returns false if that has already started.</summary>
     public bool TryStartTracking() => shared.TryEdit(_ =>
@@ -47,11 +47,11 @@ internal sealed class PeerLiveness(RpcEndpoint endpoint, SharedMembership shared
     });
 
     /// <summary>Assumes that all known peers are alive. Otherwise, a short run could end without waiting for them.</summary>
-    public void ExpectPeers() => shared.Edit(record =>
+    public void ExpectPeers() => shared.Edit(table =>
     {
         _expected = endpoint.Peers.List;
         foreach ((int rank, string name) in _expected.Names.Take(MembershipFormat.MaxEntries).Index())
-            record.Expect(name, rank);
+            table.Expect(name, rank);
     });
 
     /// <summary>Calls <see cref="ExpectPeers"/> if discovery has changed the list of peers. Call it during an edit.</summary>
@@ -76,14 +76,14 @@ internal sealed class PeerLiveness(RpcEndpoint endpoint, SharedMembership shared
     /// <summary>Counts the signs of life other than heartbeats, and then decides why the remaining peers have timed out.</summary>
     /// <param name="links">The open connections.</param>
     /// <param name="lateStarters">The result of <see cref="FindLateStarters"/>.</param>
-    public void Update(Link[] links, WorkerEntry[] lateStarters) => shared.Edit(record =>
+    public void Update(Link[] links, WorkerEntry[] lateStarters) => shared.Edit(table =>
     {
         ExpectNewPeers();
         foreach (WorkerEntry peer in lateStarters)
-            record.MarkComing(peer.Id);
+            table.MarkComing(peer.Id);
         foreach (Link link in links.Where(link => link.IsTransferring))
-            record.HeardDirectly(link.Peer, link.Record?.Incarnation ?? 0);
-        record.Judge(EvidenceOf, IsTokenUnanswered());
+            table.HeardDirectly(link.Peer, link.Record?.Incarnation ?? 0);
+        table.Judge(EvidenceOf, IsTokenUnanswered());
     });
 
     private Evidence EvidenceOf(WorkerEntry entry)

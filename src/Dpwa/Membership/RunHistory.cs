@@ -8,7 +8,7 @@ internal sealed class RunHistory
 {
     private readonly Lock _lock = new();
     private readonly RpcEndpoint _endpoint;
-    private readonly SharedMembership _record;
+    private readonly SharedMembership _shared;
     private readonly RunIdentity _identity;
 
     /// <summary>When the run began according to this worker's own start and its checkpoints.</summary>
@@ -20,10 +20,10 @@ internal sealed class RunHistory
     /// <summary>The <see cref="Age"/> that belongs in a checkpoint.</summary>
     private TimeSpan _ageAtLastStep;
 
-    public RunHistory(RpcEndpoint endpoint, SharedMembership record, RunIdentity identity)
+    public RunHistory(RpcEndpoint endpoint, SharedMembership shared, RunIdentity identity)
     {
         _endpoint = endpoint;
-        _record = record;
+        _shared = shared;
         _identity = identity;
         BeginRun();
     }
@@ -74,7 +74,7 @@ internal sealed class RunHistory
     /// <summary>Returns the part of the membership table that belongs in a checkpoint.</summary>
     public MembershipMessage Counts()
     {
-        IEnumerable<WorkerEntry> trained = _record.RefreshView().All.Where(entry => entry.Steps > 0).Take(MembershipFormat.MaxEntries);
+        IEnumerable<WorkerEntry> trained = _shared.RefreshView().All.Where(entry => entry.HasStepped).Take(MembershipFormat.MaxEntries);
         return new([.. trained.Select(entry => (CountsOf(entry), 0))], null, null) { Age = _ageAtLastStep };
     }
 
@@ -90,21 +90,21 @@ internal sealed class RunHistory
     }
 
     /// <summary>Adds what the description of a run knows about its workers and its checkpoints.</summary>
-    public void Restore(MembershipMessage saved) => _record.Edit(record =>
+    public void Restore(MembershipMessage saved) => _shared.Edit(table =>
     {
         foreach ((WorkerEntry entry, _) in saved.Entries)
-            record.Restore(entry);
-        record.Merge(saved.MainState);
+            table.Restore(entry);
+        table.Merge(saved.MainState);
     });
 
     /// <inheritdoc cref="MembershipTable.Recount"/>
-    public void Recount(int rank, long steps, long samples) => _record.Edit(record => record.Recount(rank, steps, samples));
+    public void Recount(int rank, long steps, long samples) => _shared.Edit(table => table.Recount(rank, steps, samples));
 
     /// <inheritdoc cref="MembershipTable.AwaitRestored"/>
-    public void AwaitRestored() => _record.Edit(record => record.AwaitRestored());
+    public void AwaitRestored() => _shared.Edit(table => table.AwaitRestored());
 
     /// <inheritdoc cref="MembershipTable.ForgetRestored"/>
-    public void ForgetRestored() => _record.Edit(record => record.ForgetRestored(_endpoint.IsConnected));
+    public void ForgetRestored() => _shared.Edit(table => table.ForgetRestored(_endpoint.IsConnected));
 
     private WorkerEntry CountsOf(WorkerEntry entry) => new(entry.Name, entry.Rank)
     {
@@ -123,9 +123,9 @@ internal sealed class RunHistory
     /// <summary>Returns true for this process before its first step, and for a worker that was merged into this model.</summary>
     private bool HasNothingToLose(WorkerEntry entry)
     {
-        if (entry.Id == _endpoint.Id && !_record.Use(record => record.HasStepped))
+        if (entry.Id == _endpoint.Id && !_shared.Use(table => table.HasStepped))
             return true;
-        if (_record.View.Self is not { HoldsModel: true, Announced: { } final })
+        if (_shared.View.Self is not { HoldsModel: true, Announced: { } final })
             return false;
         return final.Shares.TryGetValue(entry.Id, out FinalShare share) && share.Contribution == Contribution.Merged;
     }

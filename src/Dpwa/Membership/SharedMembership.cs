@@ -39,7 +39,7 @@ internal sealed class SharedMembership(MembershipTable first)
     }
 
     /// <summary>Calls a function under the lock, and keeps the view. A change appears in that only after the next edit.</summary>
-    public T Use<T>(Func<MembershipTable, T> function) => Use(function, static (record, call) => call(record));
+    public T Use<T>(Func<MembershipTable, T> function) => Use(function, static (table, call) => call(table));
 
     /// <summary>Like the other overload, but passes an argument, so that frequent callers allocate no closure.</summary>
     public T Use<TArgument, T>(TArgument argument, Func<MembershipTable, TArgument, T> function)
@@ -64,9 +64,9 @@ internal sealed class SharedMembership(MembershipTable first)
     }
 
     /// <summary>Changes the membership table under the lock, and discards the view.</summary>
-    public void Edit(Action<MembershipTable> change) => TryEdit(record =>
+    public void Edit(Action<MembershipTable> change) => TryEdit(table =>
     {
-        change(record);
+        change(table);
         return true;
     });
 

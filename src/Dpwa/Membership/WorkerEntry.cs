@@ -97,8 +97,11 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// <summary>Whether the worker is alive, or is still assumed to be starting.</summary>
     public bool IsLive => Status is MemberStatus.Alive or MemberStatus.Expected;
 
+    /// <summary>Whether the worker has taken a step in this run, also before a checkpoint.</summary>
+    public bool HasStepped => Steps > 0;
+
     /// <summary>Whether the worker is alive, has taken a step, and has not finished.</summary>
-    public bool IsTraining => Status == MemberStatus.Alive && Steps > 0 && Stage == RunStage.Training;
+    public bool IsTraining => Status == MemberStatus.Alive && HasStepped && Stage == RunStage.Training;
 
     /// <summary>Whether the worker had joined the run, and has then stopped responding without a goodbye.</summary>
     public bool HasFailed => Status is MemberStatus.Suspect or MemberStatus.Unreachable or MemberStatus.Exited or MemberStatus.Lost;
@@ -107,7 +110,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
     public bool HasJoined => Heartbeat > 0;
 
     /// <summary>Whether the worker is known only from its counts in a checkpoint, or in the relay's copy of the run.</summary>
-    public bool IsRestored => !HasJoined && Steps > 0;
+    public bool IsRestored => !HasJoined && HasStepped;
 
     /// <summary>Whether the worker has ever been part of the run, also before a checkpoint.</summary>
     public bool IsHeardOf => HasJoined || IsRestored;

@@ -205,7 +205,7 @@ internal static partial class LogMessages
         LogLevel.Warning,
         "{Worker} is back after training apart from {Peer}, and continues from that model, which has more steps. The {Steps:N0} steps "
             + "that only its own model had are {Fate}.")]
-    public static partial void WorkDiscarded(this ILogger logger, string worker, string peer, long steps, string fate);
+    public static partial void StepsDiscarded(this ILogger logger, string worker, string peer, long steps, string fate);
 
     [LoggerMessage(210, LogLevel.Warning, "{Peer} is cut off. The training continues without it until it responds again.")]
     public static partial void PeerIsCutOff(this ILogger logger, string peer);

@@ -80,7 +80,7 @@ internal sealed class PeerRecord(ulong id)
     /// <summary>The seconds of the last swap of models with the peer; 0 before the first.</summary>
     public float SwapSeconds { get; set; }
 
-    /// <summary>The number of the peer's last packets that this worker has ignored, because its own model has more work.</summary>
+    /// <summary>The number of the peer's last packets that this worker has ignored, because its own model has more steps.</summary>
     public int IgnoredPackets { get; set; }
 
     /// <summary>Whether the peer's last model was rejected as an outlier.</summary>

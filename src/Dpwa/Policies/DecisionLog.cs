@@ -89,7 +89,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
 
     /// <summary>Reports an exchange whose transfer has completed.</summary>
     public void Exchanged(
-        in ExchangePlan plan, in ModelInfo own, in ModelInfo theirs, in CommitResult result, DiscardedSteps work = default)
+        in ExchangePlan plan, in ModelInfo own, in ModelInfo theirs, in CommitResult result, DiscardedSteps discarded = default)
     {
         if (result.Outcome is CommitOutcome.Superseded or CommitOutcome.Unwritable)
         {
@@ -100,7 +100,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
         NoteVerdict(theirs, result);
         if (!result.IsApplied)
             return;
-        Met(plan.Action, own, theirs, work);
+        Met(plan.Action, own, theirs, discarded);
         if (plan.Action != ExchangeAction.Average)
             return;
         if (own.Version.IsLoadedAfter(theirs.Version) && _hasLoaded)
@@ -111,11 +111,11 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     }
 
     /// <summary>Reports a state transfer, or an average with a model that started from different weights.</summary>
-    public void Met(ExchangeAction action, in ModelInfo own, in ModelInfo theirs, DiscardedSteps work = default)
+    public void Met(ExchangeAction action, in ModelInfo own, in ModelInfo theirs, DiscardedSteps discarded = default)
     {
         bool hasOtherWeights = own.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
         if (action == ExchangeAction.Adopt)
-            ReportTransfer(own, theirs, work, hasOtherWeights);
+            ReportTransfer(own, theirs, discarded, hasOtherWeights);
         else if (hasOtherWeights && action != ExchangeAction.KeepOwn)
             Log.Once("initial weights")?.DifferentInitialWeights(context.NameOf(theirs.Sender));
     }
@@ -133,13 +133,13 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     /// <summary>Formats a ratio for the log.</summary>
     public static string Times(double ratio) => ratio < 1e6 ? $"{ratio:0} times" : "millions of times";
 
-    private void ReportTransfer(in ModelInfo own, in ModelInfo theirs, DiscardedSteps work, bool hasOtherWeights)
+    private void ReportTransfer(in ModelInfo own, in ModelInfo theirs, DiscardedSteps discarded, bool hasOtherWeights)
     {
         string peer = context.NameOf(theirs.Sender);
         lock (_lock)
-            _lastTransfer = (peer, currentStep(), work.Steps);
-        if (work.Steps >= Reconciler.FewSteps)
-            Log.WorkDiscarded(context.Name, peer, work.Steps, work.Fate);
+            _lastTransfer = (peer, currentStep(), discarded.Steps);
+        if (discarded.Steps >= Reconciler.FewSteps)
+            Log.StepsDiscarded(context.Name, peer, discarded.Steps, discarded.Fate);
         else if (own.Clock >= Reconciler.FewSteps)
             Log.WeightsWereStale(context.Name, peer, ModelProgress.Of(theirs).LeadOver(ModelProgress.Of(own)));
         else if (IsRejoining)

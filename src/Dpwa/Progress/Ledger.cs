@@ -3,7 +3,7 @@ using System.Numerics.Tensors;
 namespace Dpwa.Progress;
 
 /// <summary>
-/// Records the work that a model contains: the samples of the plan, as one cursor per stripe, and the steps of each worker.
+/// Records what a model contains: the samples of the plan, as one cursor per stripe, and the steps of each worker.
 /// </summary>
 /// <remarks>
 /// <para>
@@ -58,7 +58,10 @@ internal sealed class Ledger
     /// <summary>The number of samples that the model lacks for good. They no longer count as gaps.</summary>
     public long Abandoned { get; set; }
 
-    /// <summary>The samples that this worker has trained on since its last packet, for which the next one stands.</summary>
+    /// <summary>
+    /// The samples that this worker has trained on since its last packet. The next packet lists these samples, so that each receiver can
+    /// mark them as contained in its own model.
+    /// </summary>
     public RangeSet Unsent { get; } = new();
 
     /// <summary>The samples that any worker should read again, because the most complete model lacks them.</summary>
@@ -103,7 +106,7 @@ internal sealed class Ledger
     /// <summary>The steps that all workers are known to have taken.</summary>
     public long KnownSteps => Sum(_steps);
 
-    /// <summary>The work by which the mean of an interrupted run competes with the model that a relay keeps.</summary>
+    /// <summary>The steps by which the mean of an interrupted run competes with the model that a relay keeps.</summary>
     /// <remarks>
     /// The relay may have received a few packets that the saver has missed. The mean is better all the same, because it
     /// has the residuals, so it counts all known steps.
@@ -222,7 +225,7 @@ internal sealed class Ledger
             other._tallies.CopyTo(Tallies);
     }
 
-    /// <summary>Adds the work of a model that has been averaged in.</summary>
+    /// <summary>Adds the steps of a model that has been averaged in.</summary>
     public void Join(Ledger other)
     {
         TensorPrimitives.Max<uint>(_received, other._received, _received);
@@ -230,7 +233,7 @@ internal sealed class Ledger
         JoinCounts(other);
     }
 
-    /// <summary>Adds the steps for which a packet or a residual stands, and learns of the other work that its sender knows of.</summary>
+    /// <summary>Adds the steps for which a packet or a residual stands, and learns of the other steps that its sender knows of.</summary>
     /// <param name="sender">The sender's ledger.</param>
     /// <param name="newSteps">See <see cref="ModelInfo.NewSteps"/>.</param>
     public void AddUnsentOf(Ledger sender, (int Counter, uint Count) newSteps = default)
@@ -247,7 +250,7 @@ internal sealed class Ledger
             Repeats.IntersectWith(Gaps);
     }
 
-    /// <summary>Learns of the work in another ledger, without receiving it.</summary>
+    /// <summary>Learns of the steps in another ledger, without receiving it.</summary>
     public void Learn(Ledger other)
     {
         if (Plan != other.Plan && YieldsTo(other))
@@ -277,15 +280,15 @@ internal sealed class Ledger
     /// <summary>Returns the number of steps that this model contains, and that another one has not even heard of.</summary>
     public long StepsUnknownTo(Ledger other)
     {
-        long work = 0;
+        long unknown = 0;
         for (int i = 0; i < Counters; i++)
         {
             long leadInKnown = (long)_steps[i] - other._steps[i];
             long leadInReceived = (long)_received[i] - other._received[i];
-            work += Math.Max(0, Math.Min(leadInKnown, leadInReceived));
+            unknown += Math.Max(0, Math.Min(leadInKnown, leadInReceived));
         }
 
-        return work;
+        return unknown;
     }
 
     /// <summary>

@@ -15,7 +15,7 @@ internal readonly record struct ModelVersion
     /// <summary>The number of times that the program has loaded weights during the training, modulo 256.</summary>
     public byte Loads { get; init; }
 
-    /// <summary>Whether the worker has lately missed most of its peers' one-way messages, so that its model lacks their work.</summary>
+    /// <summary>Whether the worker has lately missed most of its peers' one-way messages, so that its model lacks their steps.</summary>
     public bool IsIncomplete { get; init; }
 
     /// <summary>Returns true if this model has been loaded more recently than the other; otherwise, false.</summary>

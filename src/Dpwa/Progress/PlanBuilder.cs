@@ -1,6 +1,6 @@
 namespace Dpwa.Progress;
 
-/// <summary>Writes a new plan into a ledger, and carries over the work that the model already contains.</summary>
+/// <summary>Writes a new plan into a ledger, and carries over the steps that the model already contains.</summary>
 /// <remarks>
 /// If only the length of the run has changed, as when a user resumes for more epochs, the old plan is <i>extended</i>
 /// and keeps its stripes and its order of samples. If the data differ, or the model has no plan yet, it is <i>replaced</i>.

@@ -140,7 +140,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
     /// </summary>
     /// <param name="read">The copy, which is overwritten.</param>
     /// <param name="corrected">The result of <see cref="WriteCorrection"/> if the copy includes that correction; or null.</param>
-    /// <param name="ledger">The work that it contains, which is overwritten too.</param>
+    /// <param name="ledger">Its ledger, which is overwritten too.</param>
     /// <param name="loss">The loss that is sent with it.</param>
     public SyncResult PublishRead(IParameterSet read, Snapshot? corrected, Ledger ledger, double loss)
     {
@@ -315,7 +315,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
             return ResultOf(policies.Outliers.JudgeFinal(distance, evidence), distance.Squared);
     }
 
-    /// <summary>Publishes the final mean and adds the work of its ledger.</summary>
+    /// <summary>Publishes the final mean and adds the steps of its ledger.</summary>
     public void PublishMean(Snapshot mean, Ledger ledger)
     {
         lock (_writer)

@@ -14,7 +14,7 @@ namespace Dpwa.Replication;
 /// a late join. <see cref="ModelVersion.Clock"/> is the original library's clock, which is averaged like the weights.
 /// <para>
 /// The <i>live model</i> is the one that the program trains. The <i>shared state</i> is the copy that peers read and
-/// that exchanges change in the background. Each has its own ledger, because either can have work that the other has
+/// that exchanges change in the background. Each has its own ledger, because either can have steps that the other has
 /// not received yet. One lock guards both ledgers and the version.
 /// </para>
 /// </remarks>
@@ -301,7 +301,7 @@ internal sealed class ReplicaHistory(int counter)
             _live.Join(shared);
     }
 
-    /// <summary>Adds the work of a ledger to that of the shared state. This modifies <paramref name="ledger"/>.</summary>
+    /// <summary>Adds the steps of a ledger to those of the shared state. This modifies <paramref name="ledger"/>.</summary>
     public void MergeIntoShared(Ledger ledger)
     {
         lock (_lock)
@@ -357,7 +357,7 @@ internal sealed class ReplicaHistory(int counter)
         }
     }
 
-    /// <summary>Ends a step of a one-way method, after which the live model and the shared state contain the same work.</summary>
+    /// <summary>Ends a step of a one-way method, after which the live model and the shared state contain the same steps.</summary>
     /// <param name="isIncomplete">See <see cref="ModelVersion.IsIncomplete"/>.</param>
     public void JoinLedgers(bool isIncomplete)
     {

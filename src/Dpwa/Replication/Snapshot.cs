@@ -17,7 +17,7 @@ internal sealed class Snapshot(ParameterLayout layout, Func<long, int, Memory<by
     /// <summary>The version of the model when the worker published the snapshot.</summary>
     public ModelVersion Version { get; internal set; }
 
-    /// <summary>The work that the snapshot contains.</summary>
+    /// <summary>The steps that the snapshot contains.</summary>
     public Ledger Ledger => field ??= new();
 
     /// <summary>The worker's loss when it published the snapshot.</summary>

@@ -13,7 +13,7 @@ namespace Dpwa.StateTransfer;
 /// <param name="Failure">The failure, or <c>default</c> on success.</param>
 /// <param name="Info">The description of the model that came with the last fragment.</param>
 /// <param name="Body">The model; null after a failure.</param>
-/// <param name="Ledger">The work that it contains.</param>
+/// <param name="Ledger">The steps that it contains.</param>
 /// <param name="StepsMeanwhile">The steps that the peer's model has gained during the transfer.</param>
 internal sealed record DownloadedModel(Failure Failure, ModelInfo Info, IncomingPayload? Body, Ledger Ledger, double StepsMeanwhile = 0)
     : IDisposable
@@ -206,7 +206,7 @@ internal sealed class Download(
 
     /// <summary>Returns the other peers that are training and may be reachable, in random order.</summary>
     private IEnumerable<PeerRecord> PossibleHelpers() => heartbeats.View.Live
-        .Where(other => other is { Steps: > 0, Stage: RunStage.Training } && other.Id != peer.Id)
+        .Where(other => other.HasStepped && other.Stage == RunStage.Training && other.Id != peer.Id)
         .Select(other => context.Peers.Record(other.Id)).OfType<PeerRecord>()
         .Where(other => !other.IsUnreachable || transport.IsConnected(other.Id))
         .OrderBy(_ => context.Peers.NextRandom());

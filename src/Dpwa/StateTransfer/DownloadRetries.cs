@@ -54,8 +54,9 @@ internal sealed class DownloadRetries(
             if (!HasResponded)
             {
                 // A damaged first response gets one more try. A stale worker that gave up at once would train on, and soon have
-                // too much work of its own to count as stale.
-                if (attempt == 1 && failure.Kind is FailureKind.Checksum or FailureKind.Broken)
+                // too many steps of its own to count as stale.
+                bool isDamaged = failure.Kind is FailureKind.Checksum or FailureKind.Broken;
+                if (isDamaged && attempt == 1)
                     continue;
                 return failure;
             }

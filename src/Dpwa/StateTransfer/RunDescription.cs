@@ -9,12 +9,12 @@ namespace Dpwa.StateTransfer;
 /// A peer, a relay and a checkpoint all provide it, and <see cref="RunEntry"/> applies it.
 /// </summary>
 /// <param name="Header">The run's ID, terms and method.</param>
-/// <param name="Record">The workers' counts, and the best and last checkpoints. For a final model, also its description.</param>
+/// <param name="Members">The workers' counts, and the best and last checkpoints. For a final model, also its description.</param>
 /// <param name="Fingerprints">The samples that define the experiment.</param>
 /// <param name="Schedules">See <see cref="ProgramPart.Schedules"/>.</param>
 /// <param name="History">See <see cref="ProgramPart.History"/>.</param>
 internal sealed record RunDescription(
-    RunHeader Header, MembershipMessage Record, Fingerprint[] Fingerprints, string Schedules = "", string History = "")
+    RunHeader Header, MembershipMessage Members, Fingerprint[] Fingerprints, string Schedules = "", string History = "")
 {
     /// <summary>The maximum number of hashes in <see cref="Datasets"/>.</summary>
     public const int MaxDatasets = 128;
@@ -60,7 +60,7 @@ internal sealed record RunDescription(
         writer.Text(Schedules);
         writer.Text(History);
         writer.Fixed(Origin);
-        return [.. bytes.AsSpan(0, writer.Length), .. MembershipFormat.Encode(Record)];
+        return [.. bytes.AsSpan(0, writer.Length), .. MembershipFormat.Encode(Members)];
     }
 }
 

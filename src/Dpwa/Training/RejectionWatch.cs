@@ -256,7 +256,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         // The entry of a worker that this one has not met has come through peers that agree with both.
         int index = _judged.FindIndex(one => one.Peer.Id == third.Id);
         if (index < 0)
-            return third.HasJoined && third.Steps > 0 ? Authority.Overruled : Authority.Undecided;
+            return third.HasJoined && third.HasStepped ? Authority.Overruled : Authority.Undecided;
 
         RunHeader header = _judged[index].Header;
         bool isBeingCompared = heartbeats.Experiments.RefusalOf(third.Id, header) == RefusalReason.Busy;

@@ -172,7 +172,7 @@ public class OutlierTests
         using var training = new Scenario(4) { ByLabel = true, Network = Scenario.Partition(0, 1, from: 30, to: 600) };
         training.Train(1000);
         AssertNoOutlierIsLogged(training);
-        Assert.Equal(2, training.Logged(nameof(LogMessages.WorkDiscarded)).Length);
+        Assert.Equal(2, training.Logged(nameof(LogMessages.StepsDiscarded)).Length);
         Assert.Empty(training.Logged(nameof(LogMessages.InitialWeightsDiscarded)));
         Assert.InRange(training.WorstAccuracy, 0.6, 1);
     }

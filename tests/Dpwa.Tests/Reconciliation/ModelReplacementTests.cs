@@ -19,7 +19,7 @@ public class ModelReplacementTests
         Assert.Equal([null, null, null], training.Workers[..3].Select(worker => worker.Decisions.StateTransferSource));
         Assert.InRange(training[3].Decisions.DiscardedSteps, 300, 800);
         LogEntry warning = Assert.Single(training[3].Logs.Lines, IsReplacement);
-        warning.AssertIs(nameof(LogMessages.WorkDiscarded), ("Worker", "w4"), ("Peer", training[3].Decisions.StateTransferSource));
+        warning.AssertIs(nameof(LogMessages.StepsDiscarded), ("Worker", "w4"), ("Peer", training[3].Decisions.StateTransferSource));
         Assert.Contains(warning, training.Warnings);
     }
 
@@ -83,7 +83,7 @@ public class ModelReplacementTests
     }
 
     private static bool IsReplacement(LogEntry entry) =>
-        entry.Event is nameof(LogMessages.WorkDiscarded) or nameof(LogMessages.InitialWeightsDiscarded)
+        entry.Event is nameof(LogMessages.StepsDiscarded) or nameof(LogMessages.InitialWeightsDiscarded)
             or nameof(LogMessages.WeightsWereStale);
 
     private static bool IsAboutInitialWeights(LogEntry entry) =>

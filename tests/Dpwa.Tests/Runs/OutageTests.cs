@@ -35,7 +35,7 @@ public class OutageTests
     {
         using SimulatedRun run = Completed(Offline with { Shapes = [NetworkShape.Mesh], OneFault = (100, [60]), TransferSteps = 600 });
 
-        Assert.All(run.Workers, worker => Assert.Empty(worker.Logs.Of(nameof(LogMessages.WorkDiscarded))));
+        Assert.All(run.Workers, worker => Assert.Empty(worker.Logs.Of(nameof(LogMessages.StepsDiscarded))));
         Assert.All(run.Workers, worker => Assert.Empty(worker.Logs.Of(nameof(LogMessages.MissesMessages))));
         Assert.Contains(run.Workers, worker => worker.Logs.Of(nameof(LogMessages.RepeatsLostSteps)).Length > 0);
         Assert.InRange(new MissingSamples(run, run.SaveInFile).Share, 0, 0.01);

@@ -33,11 +33,11 @@ internal static class RunChecker
 
     public static int CopiesOf(SimulatedWorker worker) =>
         worker.Logs.Lines.Count(line =>
-            line.Event is nameof(LogMessages.ModelCopied) or nameof(LogMessages.WorkDiscarded) or nameof(LogMessages.WeightsWereStale));
+            line.Event is nameof(LogMessages.ModelCopied) or nameof(LogMessages.StepsDiscarded) or nameof(LogMessages.WeightsWereStale));
 
     /// <summary>A worker may copy twice if its first source had hardly met the others, so that the two count as trained apart.</summary>
     private static bool CopiesAgain(SimulatedWorker worker) =>
-        worker.Logs.Of(nameof(LogMessages.WorkDiscarded)).Length == 0
+        worker.Logs.Of(nameof(LogMessages.StepsDiscarded)).Length == 0
         && worker.Logs.Lines
             .SkipWhile(line => !line.Is(nameof(LogMessages.ModelCopied)))
             .Any(line =>

@@ -25,7 +25,7 @@ internal sealed class AnchorDownload(
 
     private readonly Lock _lock = new();
 
-    /// <summary>The work in the copy: what the source had at first, and the packets that this worker has received since.</summary>
+    /// <summary>The steps in the copy: what the source had at first, and the packets that this worker has received since.</summary>
     private readonly Ledger _ledger = new();
 
     /// <summary>The request of the download in progress, or null.</summary>
@@ -227,7 +227,7 @@ internal sealed class AnchorDownload(
 
     /// <summary>
     /// Returns true if another peer may send parts of the copy. Its parts lack the messages that it has missed, so its anchor must
-    /// have about the same work as the copy.
+    /// have about the same steps as the copy.
     /// </summary>
     private bool AcceptsHelper(ModelInfo helper, Ledger ledger)
     {

@@ -30,7 +30,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     /// <summary>The steps of each worker up to which the copy has all packets.</summary>
     private readonly Ledger _heard = new();
 
-    /// <summary>The work in the copy during its download.</summary>
+    /// <summary>The steps in the copy during its download.</summary>
     private readonly Ledger _contents = new();
 
     /// <summary>The ledger of the current packet.</summary>
@@ -66,7 +66,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         }
     }
 
-    /// <summary>Applies all packets from now on, and counts their work in the clock of the complete copy.</summary>
+    /// <summary>Applies all packets from now on, and counts their steps in the clock of the complete copy.</summary>
     public void Follow(ReplicaHistory history)
     {
         lock (_lock)

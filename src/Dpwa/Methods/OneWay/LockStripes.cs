@@ -13,7 +13,7 @@ internal readonly record struct StripeMap(int Count, int StripeBits)
     /// <summary>The number of blocks from which a model is large.</summary>
     private const int BlocksOfLargeModel = 1024;
 
-    /// <summary>A large model has stripes of eight blocks, so that each thread reads it in long runs.</summary>
+    /// <summary>A large model has runs of eight blocks, so that each thread reads much memory in a row.</summary>
     private const int StripeBitsOfLargeModel = 3;
 
     public static StripeMap For(OneWayMethod method, int blocks) => new(
@@ -25,7 +25,7 @@ internal readonly record struct StripeMap(int Count, int StripeBits)
 }
 
 /// <summary>
-/// Divides the blocks into independent <i>stripes</i>, which threads work on at the same time. Each stripe has every N-th stripe of
+/// Divides the blocks into independent <i>stripes</i>, which threads work on at the same time. Each stripe has every N-th run of
 /// blocks, its own lock and its own <see cref="WeightBlock"/>.
 /// </summary>
 /// <remarks>N does not depend on the machine, so a simulation, which has only one thread, is the same everywhere.</remarks>
@@ -55,6 +55,7 @@ internal sealed class LockStripes
     public Lock.Scope Enter(int block) => _stripes[_map.Of(block)].Lock.EnterScope();
 
     /// <summary>Calls an action with each position in a list of blocks, on several threads. One thread at a time may call this.</summary>
+    /// <remarks>It takes no lock, so the action must lock the stripe of its block.</remarks>
     public void ForEach(List<int> blocks, Action<int> action)
     {
         _work = (blocks, action);

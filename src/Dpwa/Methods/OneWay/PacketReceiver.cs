@@ -77,7 +77,7 @@ internal sealed class PacketReceiver(
         return copies.Decide(own, theirs, ledger, NeighborsInTraining);
     }
 
-    /// <summary>Counts the work in a packet that the method has received, and reports the verdict of the outlier filter.</summary>
+    /// <summary>Counts the steps in a packet that the method has received, and reports the verdict of the outlier filter.</summary>
     private void Note(in Reception reception, in ModelInfo own, in ModelInfo theirs, Ledger ledger, int bytes)
     {
         if (reception.IsApplied)

@@ -15,8 +15,8 @@ internal sealed class RunReports
     private volatile RunDescription? _savedCheckpoint;
     private volatile bool _savedUserStop;
 
-    /// <summary>The work of the run when a user stopped one of its machines; null if a worker has trained since, or none did.</summary>
-    private long? _workAtUserStop;
+    /// <summary>The steps of the run when a user stopped one of its machines; null if a worker has trained since, or none did.</summary>
+    private long? _stepsAtUserStop;
 
     /// <summary>The last report of a checkpoint, or null.</summary>
     public RunDescription? Checkpoint
@@ -33,15 +33,15 @@ internal sealed class RunReports
         get
         {
             lock (_lock)
-                return _workAtUserStop is not null;
+                return _stepsAtUserStop is not null;
         }
     }
 
-    /// <summary>Notes that a user has stopped a machine when the run had done this much work.</summary>
-    public void NoteUserStop(long work)
+    /// <summary>Notes that a user has stopped a machine when the run had taken this many steps.</summary>
+    public void NoteUserStop(long steps)
     {
         lock (_lock)
-            _workAtUserStop = work;
+            _stepsAtUserStop = steps;
     }
 
     /// <summary>Forgets a stop if a worker has trained since. The user has then stopped only one machine, or continued the run.</summary>
@@ -49,8 +49,8 @@ internal sealed class RunReports
     {
         lock (_lock)
         {
-            if (furthest.Run > saved.Run || furthest.ContainedSteps > _workAtUserStop)
-                _workAtUserStop = null;
+            if (furthest.Run > saved.Run || furthest.ContainedSteps > _stepsAtUserStop)
+                _stepsAtUserStop = null;
         }
     }
 
@@ -65,16 +65,16 @@ internal sealed class RunReports
     public Manifest AddTo(Manifest model)
     {
         if (NewerStateFor(model) is { } state)
-            model = model with { Run = model.Run with { Record = model.Run.Record with { MainState = state } } };
+            model = model with { Run = model.Run with { Members = model.Run.Members with { MainState = state } } };
         return model with { WasStoppedByUser = WasStoppedByUser };
     }
 
     private MainState? NewerStateFor(Manifest model)
     {
-        if (_checkpoint is not { Record.MainState: { } state } report)
+        if (_checkpoint is not { Members.MainState: { } state } report)
             return null;
         if (!model.IsOfSameTraining(report.Header))
             return null;
-        return state.Supersedes(model.Run.Record.MainState) ? state : null;
+        return state.Supersedes(model.Run.Members.MainState) ? state : null;
     }
 }

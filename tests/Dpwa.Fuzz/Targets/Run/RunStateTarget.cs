@@ -17,7 +17,7 @@ internal sealed class RunStateTarget : FuzzTarget
     private static readonly DpwaOptions Options = new() { Workers = [new("w1", "virtual", 1), new("w2", "virtual", 2)] };
 
     private static RunDescription Described =>
-        Manifest.TryDecode(FrameBytes.Body("manifest"))!.Run with { Record = MembershipFormat.TryDecode(FrameBytes.Fields("heartbeat"))! };
+        Manifest.TryDecode(FrameBytes.Body("manifest"))!.Run with { Members = MembershipFormat.TryDecode(FrameBytes.Fields("heartbeat"))! };
 
     public override string Name => "run-states";
 

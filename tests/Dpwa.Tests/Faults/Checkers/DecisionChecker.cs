@@ -96,6 +96,6 @@ internal sealed class DecisionChecker(Evidence evidence)
 
     /// <summary>A state transfer is logged as one of these events, depending on what it discards.</summary>
     private static bool IsTakeover(LogEntry entry) =>
-        entry.Event is nameof(LogMessages.ModelCopied) or nameof(LogMessages.WorkDiscarded) or nameof(LogMessages.InitialWeightsDiscarded)
+        entry.Event is nameof(LogMessages.ModelCopied) or nameof(LogMessages.StepsDiscarded) or nameof(LogMessages.InitialWeightsDiscarded)
             or nameof(LogMessages.Rejoined) or nameof(LogMessages.StartsFromPeer) or nameof(LogMessages.WeightsWereStale);
 }

@@ -19,7 +19,7 @@ public sealed class CatchUpTests
         Array.ForEach(workers[..Home], worker => fleet.Cluster.Kill(worker.Rank, silently: true));
         fleet.RunUntil(() => workers[Home].HasEnded);
 
-        Assert.Single(fleet.Logs.Of(nameof(LogMessages.WorkDiscarded))).AssertIs(nameof(LogMessages.WorkDiscarded), ("Peer", "relay"));
+        Assert.Single(fleet.Logs.Of(nameof(LogMessages.StepsDiscarded))).AssertIs(nameof(LogMessages.StepsDiscarded), ("Peer", "relay"));
         Assert.Equal(RunOutcome.Completed, workers[Home].Result!.Summary.Outcome);
 
         // The lost workers have trained their own weights, of which this one had seen only the first steps.
@@ -37,7 +37,7 @@ public sealed class CatchUpTests
         fleet.Partitions.Add(new(Home, Home, fleet.Cluster.Now, fleet.Cluster.Now + TimeSpan.FromSeconds(10)));
         fleet.RunUntil(() => workers[Home].HasTrained);
 
-        Assert.Single(fleet.Logs.Of(nameof(LogMessages.WorkDiscarded)));
+        Assert.Single(fleet.Logs.Of(nameof(LogMessages.StepsDiscarded)));
     }
 
     [Theory]
@@ -50,7 +50,7 @@ public sealed class CatchUpTests
         Array.ForEach(workers[1..Home], worker => fleet.Cluster.Kill(worker.Rank, silently: true));
         fleet.RunUntil(() => workers[Home].HasEnded);
 
-        Assert.Single(fleet.Logs.Of(nameof(LogMessages.WorkDiscarded))).AssertIs(nameof(LogMessages.WorkDiscarded), ("Peer", "w1"));
+        Assert.Single(fleet.Logs.Of(nameof(LogMessages.StepsDiscarded))).AssertIs(nameof(LogMessages.StepsDiscarded), ("Peer", "w1"));
     }
 
     [Fact]
@@ -61,7 +61,7 @@ public sealed class CatchUpTests
         Array.ForEach(workers[..Home], worker => fleet.Cluster.Kill(worker.Rank, silently: true));
         fleet.RunUntil(() => workers[Home].HasTrained);
 
-        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.WorkDiscarded)));
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.StepsDiscarded)));
     }
 
     [Fact]
@@ -73,7 +73,7 @@ public sealed class CatchUpTests
         Array.ForEach(workers[..Home], worker => fleet.Cluster.Kill(worker.Rank, silently: true));
         fleet.RunUntil(() => workers[Home].HasTrained);
 
-        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.WorkDiscarded)));
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.StepsDiscarded)));
     }
 
     /// <summary>Cuts the last worker off for 400 steps, and returns shortly before its connection does.</summary>
