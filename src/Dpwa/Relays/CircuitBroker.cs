@@ -199,9 +199,17 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
     }
 
     /// <summary>Returns true if a worker has closed its connection while it was asking regularly, as it does when it exits.</summary>
-    /// <remarks>After an outage, a worker's last request arrives together with the end of the connection. That is no exit.</remarks>
-    private static bool HasHungUp(Callee callee) =>
-        callee is { WasSteady: true, Link.HasEnded: true } && callee.Link.Record!.HungUpAt >= callee.AskedAt;
+    /// <remarks>
+    /// After an outage, a worker's last request arrives together with the end of the connection. That is no exit. A worker also closes
+    /// it if a congested relay responds too late, but then connects again within its timeout.
+    /// </remarks>
+    private bool HasHungUp(Callee callee)
+    {
+        if (!callee.WasSteady || !callee.Link!.HasEnded)
+            return false;
+        TimeSpan hungUpAt = callee.Link.Record!.HungUpAt;
+        return hungUpAt >= callee.AskedAt && endpoint.Now >= hungUpAt + callee.Timeout;
+    }
 
     private ITimer StartTimer(TimeSpan time, Action action) =>
         endpoint.Time.CreateTimer(_ => action(), state: null, time, Timeout.InfiniteTimeSpan);

@@ -18,8 +18,11 @@ internal sealed class MissingSamples
     /// <summary>The steps that a complete model may lack, because their packets may have been under way.</summary>
     private const int ToleratedSteps = 10;
 
-    /// <summary>The factor by which the missing share of a summary may be too low.</summary>
+    /// <summary>The factor by which the missing share of a summary may be too low or too high.</summary>
     private const int EstimateFactor = 2;
+
+    /// <summary>The steps that a summary counts for a residual, which may have been empty.</summary>
+    private const int AssumedSteps = 17;
 
     private readonly SimulatedRun _run;
     private readonly Save _save;
@@ -70,6 +73,8 @@ internal sealed class MissingSamples
         double estimated = _save.Summary.MissingShare * _counted;
         if (all.Length > EstimateFactor * estimated + allowed)
             yield return $"the summary admits {estimated:0} samples, but the weights lack {Describe(all)}";
+        if (estimated > EstimateFactor * _missing.Length + StepsOnlyAssumedLost(residuals) * batch)
+            yield return $"the summary claims that {estimated:0} samples are missing, but only {_missing.Length} are";
 
         // A mean of N models has 1 / N of each update, and an unsent update fades.
         float[] marks = _save.Weights[SimulatedWorker.FirstSample..];
@@ -85,6 +90,18 @@ internal sealed class MissingSamples
         int[] had = [.. merged.Select(LostFrom).OfType<int>()];
         if (had.Length > 0 && had.Min() > byMethod)
             yield return $"the weights lack {had.Min()} or more samples of each model that the summary includes";
+    }
+
+    /// <summary>Returns the steps that a summary may count although they have arrived, because nobody can know that.</summary>
+    private int StepsOnlyAssumedLost(int residuals)
+    {
+        if (_run.Method == "ad-psgd")
+            return ToleratedSteps;
+
+        // Real updates fill a slow link, unlike those of these runs. Behind a relay, all workers share that link.
+        int workers = _save.Summary.Workers.Count;
+        int ofResidual = AssumedSteps * _run.Scenario.ExchangeEvery + workers * _run.Scenario.TransferSteps / 2;
+        return residuals * ofResidual + workers * ToleratedSteps;
     }
 
     private static TimeSpan TimeOf(SampleRead read) => read.Worker.StepTimes[read.Step];

@@ -19,6 +19,8 @@ public class RunScenarioTests
     [InlineData("NAT, slow", 8)]
     [InlineData("own data, faults", 1080049)]
     [InlineData("own data, faults", 1080015)]
+    [InlineData("copy past the end", 1150006)]
+    [InlineData("copy past the end", 1150019)]
     [InlineData("relay down", 1080017)]
     [InlineData("offline", 1080047)]
     [InlineData("offline, own data", 1080050)]

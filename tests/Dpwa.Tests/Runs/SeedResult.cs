@@ -23,6 +23,9 @@ internal sealed record SeedResult(string Scenario, int Seed)
     /// <inheritdoc cref="MissingSamples.Share"/>
     public double MissingShare { get; init; }
 
+    /// <summary>The summary's estimate of that share.</summary>
+    public double EstimatedShare { get; init; }
+
     /// <summary>The number of models that workers have copied.</summary>
     public int Copies { get; init; }
 
@@ -52,6 +55,7 @@ internal sealed record SeedResult(string Scenario, int Seed)
             WeightsHash = Convert.ToHexStringLower(SHA256.HashData(MemoryMarshal.AsBytes(weights.AsSpan())))[..16],
             RepeatedShare = run.Scenario.HasPlan ? (double)repeated / Math.Max(1, save.Summary.PlannedSamples) : 0,
             MissingShare = new MissingSamples(run, save).Share,
+            EstimatedShare = save.Summary.MissingShare,
             Copies = run.Workers.Sum(RunChecker.CopiesOf),
             WasCutOff = run.WasCutOff,
         };

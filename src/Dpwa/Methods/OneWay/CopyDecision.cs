@@ -21,8 +21,13 @@ internal sealed class CopyDecision(WorkerContext context, ReplicaHistory history
     private int _packets;
     private volatile float _stepsPerCopy;
 
-    /// <summary>The steps that sending the model would take; 0 if that is not known.</summary>
-    public double StepsPerCopy => _stepsPerCopy;
+    // The mean share of the model that the links carry in a step, over all measurements.
+    private volatile float _meanCopiesPerStep;
+    private int _measurements;
+
+    /// <summary>The steps that sending the model takes at the mean rate so far; 0 if that is not known.</summary>
+    /// <remarks>The latest rate can be several times lower, as while a peer downloads a model.</remarks>
+    public double UsualStepsPerCopy => _meanCopiesPerStep > 0 ? 1 / _meanCopiesPerStep : 0;
 
     /// <inheritdoc cref="ModelHistory.StepsOfLastCopy"/>
     public long StepsOfLastCopy { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
@@ -30,8 +35,11 @@ internal sealed class CopyDecision(WorkerContext context, ReplicaHistory history
     /// <summary>Counts a packet that has been applied. The links are measured only then, because an outage makes them look slow.</summary>
     public void Applied(INeighbors neighbors)
     {
-        if (Interlocked.Increment(ref _packets) % PacketsPerMeasurement == 0 && MeasureCopy(neighbors) is { } steps)
-            _stepsPerCopy = (float)steps;
+        if (Interlocked.Increment(ref _packets) % PacketsPerMeasurement != 0 || MeasureCopy(neighbors) is not { } steps)
+            return;
+        _stepsPerCopy = (float)steps;
+        int count = Interlocked.Increment(ref _measurements);
+        _meanCopiesPerStep += (float)(1 / steps - _meanCopiesPerStep) / count;
     }
 
     /// <summary>Returns true if the peers' packets bring a worker that joins late most of a peer's progress; otherwise, false.</summary>

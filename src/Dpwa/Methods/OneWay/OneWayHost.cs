@@ -54,7 +54,7 @@ internal sealed class OneWayHost(
         get
         {
             double onFastLink = Math.Max(Reconciler.FewSteps, runner.StepsPerVisit) * context.Options.ExchangeEvery;
-            return (int)Math.Max(onFastLink, copies.StepsPerCopy / 6);
+            return (int)Math.Max(onFastLink, copies.UsualStepsPerCopy / 6);
         }
     }
 
