@@ -111,7 +111,8 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
             return null;
         string anew = context.Options.HasToken ? $"{StartAnew}. " : "";
         return "that run was stopped before its end, for example by a time limit, and the program has loaded none of its checkpoints. "
-            + $"Resume from its last checkpoint, or add --continue-anyway to {otherwise}. {anew}{WithoutLauncher}";
+            + $"Resume from its last checkpoint, or add --continue-anyway to {otherwise}. "
+            + $"If only another machine has the checkpoint, start that one first. {anew}{WithoutLauncher}";
     }
 
     /// <summary>Continues a run with these fingerprints, and warns of any differences.</summary>

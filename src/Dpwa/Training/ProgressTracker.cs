@@ -35,6 +35,7 @@ internal sealed class ProgressTracker(
 
     /// <summary>The last values for the status, which other threads read.</summary>
     private double _recentLoss = double.NaN;
+    private bool _hasFullWindow;
     private long _samples;
 
     /// <summary>The position of the schedule, from 0 to 1; null without a plan.</summary>
@@ -63,6 +64,8 @@ internal sealed class ProgressTracker(
 
     /// <summary>Whether this model or a peer's contains all samples that can still be read, as of the last step.</summary>
     public bool IsComplete { get; private set; }
+
+    private bool HasStepped => _beforeLastStep != default;
 
     /// <summary>Notes a step of this worker, which the next <see cref="Refresh"/> takes into account.</summary>
     public void Stepped(RecordedStep step)
@@ -164,11 +167,14 @@ internal sealed class ProgressTracker(
         {
             _recentLoss = Metrics.LossSince(_windowStart);
             _windowStart = Metrics;
+
+            // The steps from before this worker's first are those of a checkpoint or a copy, and may span the whole run.
+            _hasFullWindow = HasStepped;
         }
-        else if (_windowStart.LossSteps == 0)
+        else if (!_hasFullWindow && Metrics.LossSteps > _windowStart.LossSteps)
         {
-            // Until the first window is full, the status shows the mean of all steps so far.
-            _recentLoss = Metrics.LossSince(default);
+            // Until a window is full, the status shows the mean of its steps so far.
+            _recentLoss = Metrics.LossSince(_windowStart);
         }
     }
 }

@@ -33,6 +33,9 @@ internal sealed class PollingWorker : IParameterSet
     /// <summary>Changes the weights in a step.</summary>
     public Action<float[]> Train { get; set; }
 
+    /// <summary>The loss that each step reports.</summary>
+    public double Loss { get; set; } = 1;
+
     /// <summary>Whether the program takes no steps for now, as in an evaluation.</summary>
     public bool IsPaused { get; set; }
 
@@ -90,11 +93,11 @@ internal sealed class PollingWorker : IParameterSet
     {
         Dpwa.Worker.Loop.Batches.Draw(1);
         Dpwa.Worker.Loop.Batches.Consume();
-        Dpwa.UpdateSend(1);
+        Dpwa.UpdateSend(Loss);
         FirstWeights ??= [.. Weights];
         Train(Weights);
         StepsTaken++;
-        while (await PauseAsync(StepTime) && Dpwa.Worker.Wait(1, TimeSpan.Zero) is null)
+        while (await PauseAsync(StepTime) && Dpwa.Worker.Wait(Loss, TimeSpan.Zero) is null)
         {
         }
     }

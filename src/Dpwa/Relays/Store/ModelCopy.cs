@@ -83,6 +83,10 @@ internal sealed class ModelCopy
     /// <summary>Gives out the model that has been written into the memory.</summary>
     public void Publish(Manifest manifest, in ModelInfo info, Ledger ledger)
     {
+        // A mean contains its saver's unsent updates. This copy is given out as an anchor, whose ledger would list them as missing.
+        if (manifest.Offer.IsMerged)
+            ledger.Unsent.Clear();
+
         Manifest = manifest;
         History.JoinedLate((long)info.Clock);
         Replica.AwaitAnchor();

@@ -96,6 +96,40 @@ public sealed class SuspensionTests : IDisposable
     }
 
     [Fact]
+    public void Short_jobs_that_continue_from_the_kept_model_repeat_no_samples()
+    {
+        using RelayedFleet fleet = NewFleet(Witness.KeptModel);
+        fleet.Policies = fleet.Policies with { ExperimentCheck = false };
+        for (int job = 0; job < 3; job++)
+        {
+            PollingWorker worker = fleet.Start(job % 2);
+            fleet.RunUntil(() => worker.StepsTaken >= 4);
+            worker.Dpwa.Worker.Stop("time limit", suspends: true);
+            fleet.RunUntil(() => worker.HasEnded);
+
+            int steps = fleet.Workers.Sum(each => each.StepsTaken);
+            Assert.Equal(steps, worker.Result!.Summary.SamplesRead);
+            fleet.RunUntil(() => fleet.Saved.IsMerged && fleet.Saved.ContainedSteps == steps);
+            fleet.LoseAll();
+        }
+    }
+
+    [Fact]
+    public void The_summary_of_a_short_job_has_its_own_loss()
+    {
+        using RelayedFleet fleet = NewFleet(Witness.KeptModel);
+        Suspend(fleet, Witness.KeptModel);
+        PollingWorker next = fleet.Start(0);
+        next.Loss = 0.25;
+        DpwaCheckpoint.Load(_folder["last"], next.Dpwa);
+        fleet.RunUntil(() => next.StepsTaken >= 10);
+        next.Dpwa.Worker.Stop("time limit", suspends: true);
+        fleet.RunUntil(() => next.HasEnded);
+
+        Assert.Contains("Training loss: 0.25 ", $"{next.Result!.Summary}");
+    }
+
+    [Fact]
     public void The_checkpoint_of_another_run_does_not_continue_it()
     {
         using var other = new RelayedFleet(workers: 2, run: "other");
