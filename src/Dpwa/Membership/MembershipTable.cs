@@ -8,7 +8,7 @@ namespace Dpwa.Membership;
 internal readonly record struct Evidence(bool HasHungUp, long? OpenTicks);
 
 /// <summary>
-/// The membership table of a run: an entry for each worker, the explicit stop, and the saved result. It is a state-based CRDT, so records
+/// The membership table of a run: an entry for each worker, the explicit stop, and the saved result. It is a state-based CRDT, so tables
 /// can be merged in any order. It has no lock and does no I/O.
 /// </summary>
 /// <remarks>
@@ -86,12 +86,22 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     /// </summary>
     public void Recount(int rank, long steps, long samples)
     {
-        WorkerEntry known = _peers.Values.FirstOrDefault(peer => peer.Rank == rank) ?? new(WorkerNames.NameOf(rank), rank);
-        long earlier = Math.Max(_before.Samples, samples - _own.Samples);
         if (rank == _self.Rank)
-            CarryOver(new(_self.Name, rank) { Steps = steps - _own.Steps, Samples = earlier, TrainingTime = _before.Time });
-        else if (steps > known.Steps && known.Id != _self.Id)
+        {
+            long earlier = Math.Max(_before.Samples, samples - _own.Samples);
+            CarryOver(new WorkerEntry(_self.Name, rank) { Steps = steps - _own.Steps, Samples = earlier, TrainingTime = _before.Time });
+            return;
+        }
+
+        WorkerEntry known = _peers.Values.FirstOrDefault(peer => peer.Rank == rank) ?? new(WorkerNames.NameOf(rank), rank);
+        if (steps <= known.Steps || known.Id == _self.Id)
+            return;
+
+        // A peer that was lost while this worker was offline has trained on after its last heartbeat to arrive here.
+        if (!known.HasJoined)
             Restore(known with { Steps = steps, Samples = samples });
+        else if (!_detector.IsAlive(known.Id))
+            _peers[known.Id] = known with { Steps = steps, Samples = Math.Max(known.Samples, samples) };
     }
 
     /// <summary>Counts the workers of a checkpoint as just heard, so that the end of the run waits for them as in an outage.</summary>

@@ -25,10 +25,6 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
     private bool _hasLostRelay;
     private bool _hasHeardRelay;
 
-    // A run stays complete even if a restarted relay has forgotten that, but a suspension lasts only while the relay reports it.
-    private string? _completedBy;
-    private string? _suspendedBy;
-
     /// <summary>The worker that has answered last; 0 if none has.</summary>
     private ulong _worker;
 
@@ -80,7 +76,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
     public bool HasMetWorker { get; private set; }
 
     /// <inheritdoc cref="IRelays.EndedBy"/>
-    public string? EndedBy => _completedBy ?? _suspendedBy;
+    public string? EndedBy { get; private set; }
 
     /// <summary>Whether the run was already suspended when this worker first heard from the relay, and still is.</summary>
     public bool FoundRunSuspended { get; private set; }
@@ -173,11 +169,8 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         // A suspension ends the training of a worker that was cut off meanwhile, but not that of the next job.
         FoundRunSuspended = calls.IsSuspended && (FoundRunSuspended || !_hasHeardRelay);
         _hasHeardRelay = true;
-        string? endedBy = endpoint.Peers.Find(calls.EndedBy)?.Name;
-        if (!calls.IsSuspended)
-            _completedBy ??= endedBy;
-        _suspendedBy = calls.IsSuspended && !FoundRunSuspended ? endedBy : null;
-
+        if (!FoundRunSuspended)
+            EndedBy = endpoint.Peers.Find(calls.EndedBy)?.Name ?? EndedBy;
         RelaysSince ??= endpoint.Now;
         Answered();
         if (_hasLostRelay)

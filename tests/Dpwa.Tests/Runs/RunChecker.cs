@@ -159,11 +159,15 @@ internal static class RunChecker
     {
         Setback[] all = [.. run.Workers.SelectMany(worker => worker.Setbacks)];
         TimeSpan[] roundings = [.. all.Where(setback => run.Method == "sparse" && setback.IsToZero).Select(setback => setback.At)];
-        return all
-            .Where(setback => !roundings.Any(at => (setback.At - at).Duration() <= 3 * SimulatedRun.StepTime))
+        return run.Workers
+            .SelectMany(worker => worker.Setbacks.Where(setback => !roundings.Any(at => StepsBetween(worker, at, setback.At) <= 3)))
             .Select(setback => setback.Steps)
             .DefaultIfEmpty()
             .Max();
+
+        // A worker that sleeps gets the rounded depth only with its next steps.
+        static int StepsBetween(SimulatedWorker worker, TimeSpan one, TimeSpan other) =>
+            Math.Abs(worker.StepTimes.Count(time => time <= one) - worker.StepTimes.Count(time => time <= other));
     }
 
     /// <summary>Returns the time in which the workers have read samples again, in steps of the fastest.</summary>

@@ -21,6 +21,8 @@ public class RunScenarioTests
     [InlineData("own data, faults", 1080015)]
     [InlineData("copy past the end", 1150006)]
     [InlineData("copy past the end", 1150019)]
+    [InlineData("flapping link", 1160014)]
+    [InlineData("sleep", 1160044)]
     [InlineData("relay down", 1080017)]
     [InlineData("offline", 1080047)]
     [InlineData("offline, own data", 1080050)]

@@ -14,6 +14,9 @@ internal sealed class AnchorReplacement(
     /// <summary>The squared ratio to the step before beyond which loaded weights are not the same as before.</summary>
     private const double LoadThreshold = 5 * 5;
 
+    /// <summary>Whether unsent updates have been given up before, as for a download that has then failed.</summary>
+    private bool _hasLostUnsent;
+
     /// <summary>Whether the program has reported a load that has not been checked yet.</summary>
     public bool MayBeLoaded { get; set; }
 
@@ -74,7 +77,8 @@ internal sealed class AnchorReplacement(
         if (!download.TakeReplaced())
             return;
         replica.History.Synced(isReplaced: true);
-        if (HasUnsent && replica.History.Step > PeerPresence.MaxOutageSteps)
+        bool hasTrained = HasUnsent || _hasLostUnsent;
+        if (hasTrained && replica.History.Step > PeerPresence.MaxOutageSteps)
             copies.StepsOfLastCopy = replica.History.ContainedSteps;
         streams.ResetMissedShare();
         presence.AnchorCopied();
@@ -114,6 +118,7 @@ internal sealed class AnchorReplacement(
         replica.History.ForgetUnsent();
         if (HasUnsent)
             heartbeats.Publish(static self => self with { Resets = self.Resets + 1 });
+        _hasLostUnsent |= HasUnsent;
         HasUnsent = false;
     }
 }

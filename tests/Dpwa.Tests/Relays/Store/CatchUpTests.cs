@@ -25,6 +25,9 @@ public sealed class CatchUpTests
         // The lost workers have trained their own weights, of which this one had seen only the first steps.
         Assert.InRange(workers[Home].Weights[0], method == "sparse" ? 200 : 80, float.MaxValue);
         Assert.InRange(workers.Sum(worker => worker.StepsTaken) / (4.0 * fleet.Steps), 1.1, 1.35);
+
+        // The summary credits them with the steps in the relay's model, which is at most two intervals old.
+        Assert.InRange(workers[Home].Result!.Summary.Workers[0].Steps, workers[0].StepsTaken - 100, workers[0].StepsTaken);
     }
 
     [Fact]
