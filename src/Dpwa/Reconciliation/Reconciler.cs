@@ -65,13 +65,21 @@ internal static partial class Reconciler
     }
 
     /// <summary>Returns true if two models have started from different weights, and the method or the options forbid that.</summary>
-    private static bool NeedSameStart(in ModelVersion one, in ModelVersion other, in Situation at)
+    private static bool NeedSameStart(in ModelHistory one, in ModelHistory other, in Situation at)
     {
+        // GoSGD's packets average different initial weights. At the end, it no longer matters where such models have started.
+        if (at.Occasion == Occasion.FinalMerge && (HasMet(one.Ledger, other.Ledger) || HasMet(other.Ledger, one.Ledger)))
+            return false;
+
         bool isRequired = at.Occasion == Occasion.Packet
             ? at.Method is MethodKind.Sparse or MethodKind.CommonModel
             : at.Options.Bootstrap == BootstrapSource.First;
-        return isRequired && one.InitialWeights.DifferFrom(other.InitialWeights);
+        return isRequired && one.Version.InitialWeights.DifferFrom(other.Version.InitialWeights);
     }
+
+    /// <summary>Returns true if a model has been mixed with others, and shares steps with another one; otherwise, false.</summary>
+    /// <remarks>A restarted worker counts its steps from 0 again, so its own steps do not show that it has met the others.</remarks>
+    private static bool HasMet(Ledger model, Ledger other) => model.Contributors > 1 && model.StepsUnknownTo(other) < model.ContainedSteps;
 
     /// <summary>Returns true if this worker's model wins; otherwise, false. Near a tie, the preferred model does.</summary>
     private static bool Outranks(in ModelHistory own, in ModelHistory peer, in Situation at)
@@ -79,7 +87,7 @@ internal static partial class Reconciler
         if (HasOnlyOneMissedMessages(own, peer, at) && own.Progress.IsComplete == peer.Progress.IsComplete)
             return peer.Version.IsIncomplete;
 
-        bool needsSameStart = NeedSameStart(own.Version, peer.Version, at);
+        bool needsSameStart = NeedSameStart(own, peer, at);
         bool isOwnPreferred = needsSameStart ? HasPreferredStart(own.Version, peer.Version) : HasLowestRank(own.Ledger, peer.Ledger);
         (ModelHistory preferred, ModelHistory other) = isOwnPreferred ? (own, peer) : (peer, own);
 
@@ -98,7 +106,7 @@ internal static partial class Reconciler
     /// <summary>Returns false if the loser must be replaced however few steps it lacks.</summary>
     private static bool MayBeAveraged(in ModelHistory winner, in ModelHistory loser, in Situation at)
     {
-        if (NeedSameStart(winner.Version, loser.Version, at))
+        if (NeedSameStart(winner, loser, at))
             return false;
         if (at.Occasion != Occasion.FinalMerge || loser.SendsResidual)
             return true;
@@ -114,7 +122,7 @@ internal static partial class Reconciler
     {
         if (!at.IsMeasuringLink || at.Method != MethodKind.Sparse)
             return false;
-        return at.IgnoredPackets < FewSteps && !NeedSameStart(winner.Version, loser.Version, at);
+        return at.IgnoredPackets < FewSteps && !NeedSameStart(winner, loser, at);
     }
 
     /// <summary>Returns the winner's steps that the loser lacks.</summary>
@@ -151,9 +159,7 @@ internal static partial class Reconciler
             return losesFirstSteps ? FewSteps : StalenessBound(at);
         }
 
-        // A restarted worker counts its steps from 0 again, so its own steps do not show that it has met the others.
-        bool haveMet = loser.Contributors > 1 && loser.StepsUnknownTo(winner) < loser.ContainedSteps;
-        if (!haveMet)
+        if (!HasMet(loser, winner))
             return LagAtStart(winner.Contributors, at);
 
         // The peers of a complete model train on until a swap brings them the news.

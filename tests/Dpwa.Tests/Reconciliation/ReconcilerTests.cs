@@ -175,6 +175,16 @@ public class ReconcilerTests
     }
 
     [Fact]
+    public void The_final_merge_ignores_the_initial_weights_of_models_that_packets_have_mixed()
+    {
+        var ofFirst = new ModelVersion { InitialWeights = new InitialWeights(1, 1), IsFromFirst = true };
+        var ofOther = new ModelVersion { InitialWeights = new InitialWeights(3, 3) };
+        Situation at = Merge with { Options = new DpwaOptions { Bootstrap = BootstrapSource.First } };
+        AssertVerdict(Average, Model(100, 99) with { Version = ofFirst }, Model(99, 100) with { Version = ofOther }, at);
+        AssertVerdict(KeepOwn, Model(100) with { Version = ofFirst }, Model(0, 100) with { Version = ofOther }, at);
+    }
+
+    [Fact]
     public void A_complete_model_wins_against_more_steps() =>
         AssertVerdict(KeepOwn, Completed(Model(700, 100)), Model(100, 5000), Swap);
 

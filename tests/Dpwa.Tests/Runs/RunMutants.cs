@@ -32,7 +32,7 @@ internal static class RunMutants
         ["one peer's messages are dropped in silence"] = ("equal", DropsMessagesOfOnePeer),
         ["one peer's residual is dropped in silence"] = ("equal", DropsResidualOfOnePeer),
         ["the summary hides unsent updates"] = ("crash, leave", module =>
-            Returns(Method(module, typeof(OneWayHost), "get_" + nameof(OneWayHost.UnsentSteps)), 0)),
+            Returns(Method(module, typeof(OneWayHost), "get_" + nameof(OneWayHost.UnsentStepsAtFault)), 0)),
         ["the relay counts packets without applying them"] = ("keeping relay", module =>
             Returns(Method(module, typeof(AnchorFollower), "TryReceive"), 1)),
         ["the saver does not stay for the relay"] = ("keeping relay", module =>
