@@ -51,6 +51,9 @@ internal sealed class ClusterPlan
         // If an exchange takes several steps, a model can overtake the one that it is about to take over.
         double latency = HasSlowLink || Connection.Window < int.MaxValue ? 0.0002
             : isCloseRace && hasFaults ? 0.08 : Pick(0.0002, 0.015);
+
+        // Whole models are averaged after a short partition. Only a long one ends in a state transfer.
+        int stretch = isFirstFast && !HasOneWayMethod && seed % 2 == 0 ? 7 : 1;
         Network = new()
         {
             Latency = Distribution.LogNormal(latency, 0.5),
@@ -58,7 +61,7 @@ internal sealed class ClusterPlan
 
             // Groups that are apart from the start share no steps, and have different numbers of them.
             Partitions = hasFaults && OneIn(isFirstFast ? 2 : 4)
-                ? [new(0, isFirstFast ? 0 : Random.Next(Workers - 1), OneIn(4) ? Seconds(0, 3) : default, Seconds(3, 7))]
+                ? [new(0, isFirstFast ? 0 : Random.Next(Workers - 1), OneIn(4) ? Seconds(0, 3) : default, stretch * Seconds(3, 7))]
                 : [],
         };
     }

@@ -44,7 +44,8 @@ internal sealed class RandomCluster
     {
         if (_plan.HasFaults)
             _faults.Begin();
-        _cluster.Run(TimeSpan.FromSeconds(_plan.TrainsLong ? 40 : 9));
+        var training = TimeSpan.FromSeconds(_plan.TrainsLong ? 40 : 9);
+        _cluster.Run(_plan.Network.Partitions.Select(partition => partition.To).Append(training).Max());
         AllGoOnExchanging();
         _faults.End();
         TimeSpan connected = AllAverageWithEachOtherAgain();
