@@ -66,7 +66,7 @@ internal sealed class FinalDownload(
     /// <summary>A mean that already accounts for this worker's model gets a weaker outlier check, so that all end alike.</summary>
     private void Commit(DownloadedModel model, FinalModel final)
     {
-        OutlierEvidence evidence = comparison.EvidenceFor(model.Info, model.Info.Sender) with
+        OutlierEvidence evidence = comparison.EvidenceFor(model.Info) with
         {
             IsAgreed = final.Id.Workers > 1
                 || final.Shares.GetValueOrDefault(context.Id).Contribution is Contribution.Outlier or Contribution.Stale,

@@ -34,7 +34,7 @@ internal sealed class ProfileJudge(
         WorkerLog log = context.Log.Visible;
         peer.SendsResidual = ShareAnchor(saver, theirs) && !NeedsWeights(own.Ledger, theirs.Ledger);
         ExchangeAction action = Reconciler.Decide(own.History, theirs.History with { SendsResidual = peer.SendsResidual }, Situation);
-        OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info, theirs.Info.Sender) with { Majority = Votes(theirs) - Votes(own) };
+        OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info) with { Majority = Votes(theirs) - Votes(own) };
         CommitResult result = action == ExchangeAction.KeepOwn ? default : replica.JudgeFinal(own.DistanceTo(theirs), evidence);
         if (!result.IsApplied)
         {

@@ -93,6 +93,16 @@ internal sealed class ReplicaHistory(int counter)
         }
     }
 
+    /// <summary>The share of the known steps that the shared state contains. It is below 1 if sparse gossip has lost packets.</summary>
+    public double ContainedShare
+    {
+        get
+        {
+            lock (_lock)
+                return (double)_shared.ContainedSteps / Math.Max(1, _shared.KnownSteps);
+        }
+    }
+
     /// <summary>Returns the description of a snapshot at a time.</summary>
     public ModelInfo InfoOf(Snapshot snapshot, TimeSpan now) => new()
     {

@@ -50,21 +50,21 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
         return plan;
     }
 
-    /// <summary>Returns the outlier filter's context for a model that includes the models of <paramref name="peers"/>.</summary>
-    public OutlierEvidence EvidenceFor(in ModelInfo theirs, params ReadOnlySpan<ulong> peers)
+    /// <summary>Returns the outlier filter's context for a peer's model.</summary>
+    public OutlierEvidence EvidenceFor(in ModelInfo theirs)
     {
-        double ownClock = history.Version.Clock;
+        // The more peers a worker has, the more rarely it meets each one. But the others mix the two models in between,
+        // so the steps since the last meeting are divided by the number of peers.
         long step = history.Step;
-        double stepsApart = Math.Abs(theirs.Clock - ownClock);
-        foreach (ulong peer in peers)
-        {
-            // The more peers a worker has, the more rarely it meets each one. But the others mix the two models in between,
-            // so the steps since the last meeting are divided by the number of peers.
-            long lastMetInStep = context.Peers.Record(peer)?.MetInStep ?? step;
-            double unmixedSteps = (step - lastMetInStep) / Math.Max(1.0, context.Peers.Count);
-            stepsApart = Math.Max(stepsApart, unmixedSteps);
-        }
+        long lastMetInStep = context.Peers.Record(theirs.Sender)?.MetInStep ?? step;
+        double unmixedSteps = (step - lastMetInStep) / Math.Max(1.0, context.Peers.Count);
 
+        // One packet evens out the clocks, but does not bring the steps of lost ones. Those of rejected packets excuse nothing.
+        double ownClock = history.Version.Clock;
+        if (history.Peers.IsTrusted(theirs.Sender))
+            ownClock *= history.ContainedShare;
+
+        double stepsApart = Math.Max(Math.Abs(theirs.Clock - ownClock), unmixedSteps);
         double clockRatio = theirs.Clock / Math.Max(1, ownClock);
         return new OutlierEvidence(theirs.Sender, stepsApart, clockRatio, policies.HasJumped) { PeerHasJumped = theirs.HasJumped };
     }

@@ -39,7 +39,7 @@ internal sealed class ModelTransfer(
             return new(model.Failure);
         if (source.Step > CheckpointState.MaxStep)
             return Failed(FailureKind.BadState, $"has the invalid step count {source.Step:N0}");
-        CommitResult result = Commit(model, new(ExchangeAction.Adopt), comparison.EvidenceFor(source, source.Sender));
+        CommitResult result = Commit(model, new(ExchangeAction.Adopt), comparison.EvidenceFor(source));
         if (!result.IsApplied)
             return Failed(FailureKind.NothingNewer, "is not newer");
         hashes.Initial = [.. model.Hashes.Select(hash => hash.Initial)];

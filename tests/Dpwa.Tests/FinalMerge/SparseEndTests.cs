@@ -1,6 +1,7 @@
 using Dpwa.Execution;
 using Dpwa.FinalMerge;
 using Dpwa.Monitoring;
+using Dpwa.Simulation;
 using Dpwa.Tests.Shared;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
@@ -121,6 +122,41 @@ public sealed class SparseEndTests : IDisposable
         });
 
         Assert.Equal(needsWeights, fleet.Workers.Any(worker => worker.Logs.Of(nameof(LogMessages.MergeNeedsWeights)).Length > 0));
+    }
+
+    /// <summary>The peer has converged before the two connect. Its packets then even out the clocks, but not the models.</summary>
+    [Fact]
+    public void A_peer_is_no_outlier_for_the_updates_that_the_saver_has_missed()
+    {
+        using var fleet = new SparseFleet(2);
+        fleet.Partitions.Add(new NetworkPartition(0, 0, TimeSpan.Zero, 35 * SlowStep));
+        fleet.Run(async worker =>
+        {
+            await worker.TrainAsync(25, rate: worker.Index == 0 ? 0.01f : 0.12f);
+            foreach (long _ in worker.Dpwa.Steps(40))
+                await worker.TrainAsync(1, rate: worker.Index == 0 ? 0.01f : 0);
+            await worker.MergeAsync();
+        });
+
+        Assert.Empty(fleet.Logged(nameof(LogMessages.MergeRejects)));
+        Assert.Equal(Contribution.Merged, fleet[0].Result.Summary.Workers[1].Contribution);
+    }
+
+    /// <summary>The peer diverges during an outage, and publishes those updates afterwards.</summary>
+    [Fact]
+    public void A_peer_is_an_outlier_for_the_updates_that_the_saver_has_rejected()
+    {
+        using var fleet = new SparseFleet(2);
+        fleet.Run(worker => worker.TrainAsync(60, rate: 0.005f));
+        fleet.Partitions.Add(new NetworkPartition(0, 0, fleet.Cluster.Now, fleet.Cluster.Now + 30 * SlowStep));
+        fleet.Run(async worker =>
+        {
+            await worker.TrainAsync(30, rate: worker.Index == 0 ? 0.005f : 0.13f);
+            await worker.TrainAsync(20, rate: 0.005f);
+            await worker.MergeAsync();
+        });
+
+        Assert.Equal(Contribution.Outlier, fleet[0].Result.Summary.Workers[1].Contribution);
     }
 
     [Theory]

@@ -165,7 +165,7 @@ internal sealed class ModelSwap(
             return new(FailureKind.Checksum, $"{call.PeerName} could not use the parameters: they were corrupted in transit");
 
         ModelInfo before = history.Info;
-        OutlierEvidence evidence = comparison.EvidenceFor(theirs.Model, call.Message.Sender);
+        OutlierEvidence evidence = comparison.EvidenceFor(theirs.Model);
         CommitResult result = replica.Commit(plan, incoming, theirs.Model, theirs.Ledger, own, evidence);
         Decided?.Invoke(theirs.Model, own, result.Outcome);
         Note(call, theirs.Model, plan, result, began, isOwn);
