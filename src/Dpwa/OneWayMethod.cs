@@ -26,7 +26,7 @@ public abstract class OneWayMethod
     /// <summary>
     /// Whether the method needs all workers to have nearly the same model. If so, a worker that is far behind, or has started from other
     /// weights, copies a peer's anchor instead of receiving its messages. Otherwise, only a worker that has not received any does,
-    /// if it is far behind. The default is true.
+    /// if it is far behind. <see cref="BootstrapSource.First"/> applies in both cases. The default is true.
     /// </summary>
     public virtual bool RequiresCommonModel => true;
 

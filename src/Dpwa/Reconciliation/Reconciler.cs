@@ -45,7 +45,11 @@ internal static partial class Reconciler
 
         bool keepsOwn = Outranks(own, peer, at);
         (ModelHistory winner, ModelHistory loser) = keepsOwn ? (own, peer) : (peer, own);
-        if (MayBeAveraged(winner, loser, at) && GapOf(winner, loser, at) <= ToleranceFor(winner, loser, at))
+
+        // With one counter, both sides take the delay of a packet for their own lead, and would ignore each other forever.
+        bool mayBeDelay = keepsOwn && at.Occasion == Occasion.Packet && ShareOneCounter(own.Ledger, peer.Ledger);
+        double gap = mayBeDelay ? 0 : GapOf(winner, loser, at);
+        if (MayBeAveraged(winner, loser, at) && gap <= ToleranceFor(winner, loser, at))
             return ExchangeAction.Average;
 
         // The loser waits for the measurement. The winner takes the loser's packets, because on a slow link, no copy will follow.
@@ -53,6 +57,10 @@ internal static partial class Reconciler
             return keepsOwn ? ExchangeAction.Average : ExchangeAction.KeepOwn;
         return keepsOwn ? ExchangeAction.KeepOwn : ExchangeAction.Adopt;
     }
+
+    /// <summary>Returns true if two models have started from different weights despite <c>bootstrap: first</c>.</summary>
+    public static bool NeedStartOfFirst(in ModelVersion one, in ModelVersion other, DpwaOptions options) =>
+        options.Bootstrap == BootstrapSource.First && one.InitialWeights.DifferFrom(other.InitialWeights);
 
     /// <summary>Returns the staleness bound: the steps of all workers that a model may lack although nothing has failed.</summary>
     private static double StalenessBound(in Situation at)
@@ -64,22 +72,13 @@ internal static partial class Reconciler
         return WorkersIn(at) * (Math.Max(NormalLag, stepsOfJitter) + MissedExchanges * (stepsPerExchange - 1));
     }
 
-    /// <summary>Returns true if two models have started from different weights, and the method or the options forbid that.</summary>
-    private static bool NeedSameStart(in ModelHistory one, in ModelHistory other, in Situation at)
+    /// <summary>Like <see cref="NeedStartOfFirst"/>, and also true if the packets of the method need equal initial weights.</summary>
+    private static bool NeedSameStart(in ModelVersion one, in ModelVersion other, in Situation at)
     {
-        // GoSGD's packets average different initial weights. At the end, it no longer matters where such models have started.
-        if (at.Occasion == Occasion.FinalMerge && (HasMet(one.Ledger, other.Ledger) || HasMet(other.Ledger, one.Ledger)))
-            return false;
-
-        bool isRequired = at.Occasion == Occasion.Packet
-            ? at.Method is MethodKind.Sparse or MethodKind.CommonModel
-            : at.Options.Bootstrap == BootstrapSource.First;
-        return isRequired && one.Version.InitialWeights.DifferFrom(other.Version.InitialWeights);
+        if (at is { Occasion: Occasion.Packet, Method: MethodKind.Sparse or MethodKind.CommonModel })
+            return one.InitialWeights.DifferFrom(other.InitialWeights);
+        return NeedStartOfFirst(one, other, at.Options);
     }
-
-    /// <summary>Returns true if a model has been mixed with others, and shares steps with another one; otherwise, false.</summary>
-    /// <remarks>A restarted worker counts its steps from 0 again, so its own steps do not show that it has met the others.</remarks>
-    private static bool HasMet(Ledger model, Ledger other) => model.Contributors > 1 && model.StepsUnknownTo(other) < model.ContainedSteps;
 
     /// <summary>Returns true if this worker's model wins; otherwise, false. Near a tie, the preferred model does.</summary>
     private static bool Outranks(in ModelHistory own, in ModelHistory peer, in Situation at)
@@ -87,7 +86,7 @@ internal static partial class Reconciler
         if (HasOnlyOneMissedMessages(own, peer, at) && own.Progress.IsComplete == peer.Progress.IsComplete)
             return peer.Version.IsIncomplete;
 
-        bool needsSameStart = NeedSameStart(own, peer, at);
+        bool needsSameStart = NeedSameStart(own.Version, peer.Version, at);
         bool isOwnPreferred = needsSameStart ? HasPreferredStart(own.Version, peer.Version) : HasLowestRank(own.Ledger, peer.Ledger);
         (ModelHistory preferred, ModelHistory other) = isOwnPreferred ? (own, peer) : (peer, own);
 
@@ -106,7 +105,7 @@ internal static partial class Reconciler
     /// <summary>Returns false if the loser must be replaced however few steps it lacks.</summary>
     private static bool MayBeAveraged(in ModelHistory winner, in ModelHistory loser, in Situation at)
     {
-        if (NeedSameStart(winner, loser, at))
+        if (NeedSameStart(winner.Version, loser.Version, at))
             return false;
         if (at.Occasion != Occasion.FinalMerge || loser.SendsResidual)
             return true;
@@ -122,7 +121,7 @@ internal static partial class Reconciler
     {
         if (!at.IsMeasuringLink || at.Method != MethodKind.Sparse)
             return false;
-        return at.IgnoredPackets < FewSteps && !NeedSameStart(winner, loser, at);
+        return at.IgnoredPackets < FewSteps && !NeedSameStart(winner.Version, loser.Version, at);
     }
 
     /// <summary>Returns the winner's steps that the loser lacks.</summary>
@@ -159,7 +158,12 @@ internal static partial class Reconciler
             return losesFirstSteps ? FewSteps : StalenessBound(at);
         }
 
-        if (!HasMet(loser, winner))
+        if (ShareOneCounter(winner, loser))
+            return StalenessBound(at);
+
+        // A restarted worker counts its steps from 0 again, so its own steps do not show that it has met the others.
+        bool haveMet = loser.Contributors > 1 && loser.StepsUnknownTo(winner) < loser.ContainedSteps;
+        if (!haveMet)
             return LagAtStart(winner.Contributors, at);
 
         // The peers of a complete model train on until a swap brings them the news.
@@ -231,6 +235,15 @@ internal static partial class Reconciler
         }
 
         return false;
+    }
+
+    /// <summary>Returns true if all steps of two models count as one worker's, so the ledgers do not show whether they have met.</summary>
+    /// <remarks>Workers that have started alone all have rank 0, and those without a rank can get the same counter by chance.</remarks>
+    private static bool ShareOneCounter(Ledger one, Ledger other)
+    {
+        if (one.Contributors != 1 || other.Contributors != 1)
+            return false;
+        return one.Received.IndexOfAnyExcept(0u) == other.Received.IndexOfAnyExcept(0u);
     }
 
     /// <summary>Returns true if one model has more than a few steps of a worker that the other has never heard of.</summary>

@@ -417,8 +417,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
         return Apply(plan, theirs, ledger, own, model, result);
     }
 
-    private bool NeedsSameStartAs(in ModelInfo theirs) =>
-        policies.Options.Bootstrap == BootstrapSource.First && history.Version.InitialWeights.DifferFrom(theirs.Version.InitialWeights);
+    private bool NeedsSameStartAs(in ModelInfo theirs) => Reconciler.NeedStartOfFirst(history.Version, theirs.Version, policies.Options);
 
     /// <summary>Checks a model of the final merge, and publishes it in place as the shared state.</summary>
     private CommitResult AdoptFinal(

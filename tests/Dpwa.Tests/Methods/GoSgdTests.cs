@@ -1,4 +1,6 @@
+using Dpwa.Simulation;
 using Dpwa.Simulation.Machines;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Methods;
 
@@ -62,6 +64,43 @@ public class GoSgdTests
 
         // The three healthy workers still average with each other in the second half of the steps.
         Assert.InRange(averaged, Steps / 4, (Workers - 1) * Steps);
+    }
+
+    /// <summary>Each worker has started alone, so both count their steps as rank 0's, and a late packet looks stale.</summary>
+    [Theory]
+    [InlineData(5)]
+    [InlineData(20)]
+    public void Workers_that_have_added_each_other_ignore_no_packet_for_its_delay(int latencyInSteps)
+    {
+        float[][] withoutRule = Train(BootstrapSource.None);
+        Assert.InRange(withoutRule[0][0], 1, 7);
+        Assert.Equal(withoutRule, Train(BootstrapSource.Peer));
+
+        float[][] Train(BootstrapSource source)
+        {
+            float[][] models = [[0], [8]];
+            TimeSpan latency = latencyInSteps * VirtualMesh.Batch;
+            var options = new DpwaOptions { Method = "gosgd", Bootstrap = source, Timeout = 10 * latency };
+            using var mesh = VirtualMesh.Published(models, options, new VirtualNetworkSettings { Latency = latency.TotalSeconds });
+            for (int step = 0; step < 200 * latencyInSteps; step++)
+                mesh.Step(models);
+            return models;
+        }
+    }
+
+    [Theory]
+    [InlineData(BootstrapSource.Peer, 3, 7)]
+    [InlineData(BootstrapSource.First, 2, 2)]
+    public void Different_initial_weights_are_averaged_unless_those_of_rank_0_are_asked_for(BootstrapSource source, float low, float high)
+    {
+        float[][] models = [[2], [5], [8]];
+        using var mesh = VirtualMesh.Start(3, new DpwaOptions { Method = "gosgd", Bootstrap = source });
+        for (int step = 0; step < 100; step++)
+            mesh.Step(models);
+        Assert.All(models, model => Assert.InRange(model[0], low, high));
+
+        MergeResult[] results = mesh.Together([0, 1, 2], index => mesh.Workers[index].FinalMerge(models[index], 1));
+        Assert.All(results[0].Summary.Workers, share => Assert.Equal(Contribution.Merged, share.Contribution));
     }
 
     /// <summary>Returns the number of steps that the first worker takes while the others take one.</summary>

@@ -174,14 +174,16 @@ public class ReconcilerTests
         AssertVerdict(firstWins ? KeepOwn : Adopt, first, other, Packet);
     }
 
-    [Fact]
-    public void The_final_merge_ignores_the_initial_weights_of_models_that_packets_have_mixed()
+    [Theory]
+    [InlineData(128, false)]
+    [InlineData(129, true)]
+    public void Workers_that_share_a_step_counter_may_lag_by_the_staleness_bound_and_take_late_packets(uint missed, bool copies)
     {
-        var ofFirst = new ModelVersion { InitialWeights = new InitialWeights(1, 1), IsFromFirst = true };
-        var ofOther = new ModelVersion { InitialWeights = new InitialWeights(3, 3) };
-        Situation at = Merge with { Options = new DpwaOptions { Bootstrap = BootstrapSource.First } };
-        AssertVerdict(Average, Model(100, 99) with { Version = ofFirst }, Model(99, 100) with { Version = ofOther }, at);
-        AssertVerdict(KeepOwn, Model(100) with { Version = ofFirst }, Model(0, 100) with { Version = ofOther }, at);
+        ModelHistory behind = Model(100);
+        ModelHistory ahead = Model(100 + missed);
+        AssertVerdict(copies ? Adopt : Average, behind, ahead, Swap);
+        Assert.Equal(copies ? Adopt : Average, Reconciler.Decide(behind, ahead, Packet));
+        Assert.Equal(Average, Reconciler.Decide(ahead, behind, Packet));
     }
 
     [Fact]
