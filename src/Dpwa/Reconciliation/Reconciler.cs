@@ -47,7 +47,7 @@ internal static partial class Reconciler
         (ModelHistory winner, ModelHistory loser) = keepsOwn ? (own, peer) : (peer, own);
 
         // With one counter, both sides take the delay of a packet for their own lead, and would ignore each other forever.
-        bool mayBeDelay = keepsOwn && at.Occasion == Occasion.Packet && ShareOneCounter(own.Ledger, peer.Ledger);
+        bool mayBeDelay = keepsOwn && at.Occasion == Occasion.Packet && AreAlikeOnOneCounter(winner.Ledger, loser.Ledger);
         double gap = mayBeDelay ? 0 : GapOf(winner, loser, at);
         if (MayBeAveraged(winner, loser, at) && gap <= ToleranceFor(winner, loser, at))
             return ExchangeAction.Average;
@@ -158,7 +158,7 @@ internal static partial class Reconciler
             return losesFirstSteps ? FewSteps : StalenessBound(at);
         }
 
-        if (ShareOneCounter(winner, loser))
+        if (AreAlikeOnOneCounter(winner, loser))
             return StalenessBound(at);
 
         // A restarted worker counts its steps from 0 again, so its own steps do not show that it has met the others.
@@ -237,13 +237,14 @@ internal static partial class Reconciler
         return false;
     }
 
-    /// <summary>Returns true if all steps of two models count as one worker's, so the ledgers do not show whether they have met.</summary>
+    /// <summary>Returns true if the ledgers cannot show whether two models have met, and the loser has over half of the steps.</summary>
     /// <remarks>Workers that have started alone all have rank 0, and those without a rank can get the same counter by chance.</remarks>
-    private static bool ShareOneCounter(Ledger one, Ledger other)
+    private static bool AreAlikeOnOneCounter(Ledger winner, Ledger loser)
     {
-        if (one.Contributors != 1 || other.Contributors != 1)
+        if (winner.Contributors != 1 || loser.Contributors != 1)
             return false;
-        return one.Received.IndexOfAnyExcept(0u) == other.Received.IndexOfAnyExcept(0u);
+        bool isSameCounter = winner.Received.IndexOfAnyExcept(0u) == loser.Received.IndexOfAnyExcept(0u);
+        return isSameCounter && winner.StepsUnknownTo(loser) < loser.ContainedSteps;
     }
 
     /// <summary>Returns true if one model has more than a few steps of a worker that the other has never heard of.</summary>

@@ -28,6 +28,7 @@ internal sealed class ReplicaHistory(int counter)
     private long _step;
     private uint _newSteps;
     private double _grace;
+    private double _missedClock;
 
     /// <summary>The description of the model if it is a final one from the relay, until the next step; otherwise, null.</summary>
     public FinalModel? Final { get; set; }
@@ -93,15 +94,9 @@ internal sealed class ReplicaHistory(int counter)
         }
     }
 
-    /// <summary>The share of the known steps that the shared state contains. It is below 1 if sparse gossip has lost packets.</summary>
-    public double ContainedShare
-    {
-        get
-        {
-            lock (_lock)
-                return (double)_shared.ContainedSteps / Math.Max(1, _shared.KnownSteps);
-        }
-    }
+    /// <summary>The part of the clock that comes from recent steps whose packets have not arrived.</summary>
+    /// <remarks>Later packets overwrite the same weights, so each step that does arrive makes up for a lost one.</remarks>
+    public double MissedClock => Volatile.Read(ref _missedClock);
 
     /// <summary>Returns the description of a snapshot at a time.</summary>
     public ModelInfo InfoOf(Snapshot snapshot, TimeSpan now) => new()
@@ -354,11 +349,15 @@ internal sealed class ReplicaHistory(int counter)
         lock (_lock)
         {
             long known = _shared.KnownSteps;
+            long contained = _shared.ContainedSteps;
             if (IsSparse)
                 _shared.AddUnsentOf(ledger, theirs.NewSteps);
             else
                 _shared.Join(ledger);
             double gained = _shared.KnownSteps - known;
+            double arrived = _shared.ContainedSteps - contained;
+            double missed = gained - arrived;
+            _missedClock = Math.Max(0, _missedClock + (missed - arrived) / workers);
             _version = _version with
             {
                 Clock = Math.Max(_version.Clock + gained / workers, theirs.Clock),
@@ -437,7 +436,11 @@ internal sealed class ReplicaHistory(int counter)
         else
             Combine(target, ledger, isReplaced);
         if (isReplaced)
+        {
             Peers.Clear();
+            _missedClock = 0;
+        }
+
         Grace = 0;
     }
 }

@@ -59,10 +59,10 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
         long lastMetInStep = context.Peers.Record(theirs.Sender)?.MetInStep ?? step;
         double unmixedSteps = (step - lastMetInStep) / Math.Max(1.0, context.Peers.Count);
 
-        // One packet evens out the clocks, but does not bring the steps of lost ones. Those of rejected packets excuse nothing.
+        // One packet evens out the clocks, but does not bring the steps of lost ones. That does not excuse a suspect peer.
         double ownClock = history.Version.Clock;
         if (history.Peers.IsTrusted(theirs.Sender))
-            ownClock *= history.ContainedShare;
+            ownClock -= history.MissedClock;
 
         double stepsApart = Math.Max(Math.Abs(theirs.Clock - ownClock), unmixedSteps);
         double clockRatio = theirs.Clock / Math.Max(1, ownClock);

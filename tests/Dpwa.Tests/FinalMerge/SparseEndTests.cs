@@ -142,6 +142,25 @@ public sealed class SparseEndTests : IDisposable
         Assert.Equal(Contribution.Merged, fleet[0].Result.Summary.Workers[1].Contribution);
     }
 
+    [Fact]
+    public void Packets_that_were_lost_long_ago_do_not_excuse_a_peer_that_diverges_at_the_end()
+    {
+        // The peer neither holds its updates back in the outage, nor reverts its last change.
+        using var fleet = new SparseFleet(2);
+        var unfiltered = new PolicyOptions { OutlierFilter = false };
+        fleet.Connect(fleet[1], fleet.Options with { OutageTimeout = TimeSpan.Zero, Policies = unfiltered });
+        fleet.Partitions.Add(new NetworkPartition(0, 0, 60 * SlowStep, 95 * SlowStep));
+        fleet.Run(async worker =>
+        {
+            await worker.TrainAsync(250, rate: 0.007f);
+            if (worker.Index == 1)
+                MultiplyAdd(Gaussian(Body + Head, seed: 2), 0.6f, worker.Weights, worker.Weights);
+            await worker.MergeAsync();
+        });
+
+        Assert.Equal(Contribution.Outlier, fleet[0].Result.Summary.Workers[1].Contribution);
+    }
+
     /// <summary>The peer diverges during an outage, and publishes those updates afterwards.</summary>
     [Fact]
     public void A_peer_is_an_outlier_for_the_updates_that_the_saver_has_rejected()

@@ -67,25 +67,19 @@ public class GoSgdTests
     }
 
     /// <summary>Each worker has started alone, so both count their steps as rank 0's, and a late packet looks stale.</summary>
-    [Theory]
-    [InlineData(5)]
-    [InlineData(20)]
-    public void Workers_that_have_added_each_other_ignore_no_packet_for_its_delay(int latencyInSteps)
+    [Fact]
+    public void Workers_that_have_added_each_other_mix_despite_a_long_delay()
     {
-        float[][] withoutRule = Train(BootstrapSource.None);
-        Assert.InRange(withoutRule[0][0], 1, 7);
-        Assert.Equal(withoutRule, Train(BootstrapSource.Peer));
+        float[][] models = [[0], [8]];
+        TimeSpan latency = 20 * VirtualMesh.Batch;
+        var options = new DpwaOptions { Method = "gosgd", Timeout = 10 * latency };
+        using var mesh = VirtualMesh.Published(models, options, new VirtualNetworkSettings { Latency = latency.TotalSeconds });
 
-        float[][] Train(BootstrapSource source)
-        {
-            float[][] models = [[0], [8]];
-            TimeSpan latency = latencyInSteps * VirtualMesh.Batch;
-            var options = new DpwaOptions { Method = "gosgd", Bootstrap = source, Timeout = 10 * latency };
-            using var mesh = VirtualMesh.Published(models, options, new VirtualNetworkSettings { Latency = latency.TotalSeconds });
-            for (int step = 0; step < 200 * latencyInSteps; step++)
-                mesh.Step(models);
-            return models;
-        }
+        // With most of its push-sum weight under way, GoSGD converges slowly.
+        for (int step = 0; step < 40_000; step++)
+            mesh.Step(models);
+
+        Assert.All(models, model => Assert.Equal(4, model[0], 0.5f));
     }
 
     [Theory]

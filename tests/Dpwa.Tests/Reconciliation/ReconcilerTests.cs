@@ -179,11 +179,19 @@ public class ReconcilerTests
     [InlineData(129, true)]
     public void Workers_that_share_a_step_counter_may_lag_by_the_staleness_bound_and_take_late_packets(uint missed, bool copies)
     {
-        ModelHistory behind = Model(100);
-        ModelHistory ahead = Model(100 + missed);
+        ModelHistory behind = Model(1000);
+        ModelHistory ahead = Model(1000 + missed);
         AssertVerdict(copies ? Adopt : Average, behind, ahead, Swap);
         Assert.Equal(copies ? Adopt : Average, Reconciler.Decide(behind, ahead, Packet));
         Assert.Equal(Average, Reconciler.Decide(ahead, behind, Packet));
+    }
+
+    [Fact]
+    public void A_much_younger_model_on_the_same_step_counter_is_not_averaged()
+    {
+        AssertVerdict(Adopt, Model(20), Model(40), Swap);
+        AssertVerdict(Average, Model(21), Model(40), Swap);
+        AssertVerdict(Adopt, Model(3), Model(100_000), Packet with { Method = MethodKind.Averaging });
     }
 
     [Fact]
