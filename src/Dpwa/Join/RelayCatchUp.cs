@@ -63,8 +63,6 @@ internal sealed class RelayCatchUp(
 /// <summary>The part of a method that replaces its model while the worker trains.</summary>
 internal interface ICatchUp
 {
-    /// <summary>Starts to copy a source's model in the background. Any thread may call it. The method <c>dpwa</c> does nothing.</summary>
-    void CatchUpFrom(PeerRecord source)
-    {
-    }
+    /// <summary>Starts to copy a source's model in the background. Any thread may call it.</summary>
+    void CatchUpFrom(PeerRecord source);
 }

@@ -69,10 +69,9 @@ internal static class MethodFactory
         var swaps = new ModelSwap(
             parts.Context, parts.Transport, parts.Replica, parts.History, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,
             parts.Entry, new SwapTimes(parts.Context, parts.Policies));
-        var catchUp = new SnapshotCatchUp(parts.Context, parts.History, parts.Transfer, parts.Decisions, parts.Results, parts.Entry);
         return new AdPsgdMethod(
             parts.Context, parts.Replica, parts.Live, parts.Policies, parts.Decisions, parts.Results, parts.Steps, swaps,
-            CreateExchange(parts, swaps), catchUp);
+            CreateExchange(parts, swaps), CreateCatchUp(parts));
     }
 
     private static PullMethod CreatePull(MethodParts parts)
@@ -82,8 +81,11 @@ internal static class MethodFactory
         parts.History.Method = MethodKind.AnyLag;
         return new PullMethod(
             parts.Context, parts.Transport, parts.Replica, parts.Live, parts.Comparison, parts.Decisions, parts.Results, parts.Steps,
-            pull => CreateExchange(parts, pull));
+            CreateCatchUp(parts), pull => CreateExchange(parts, pull));
     }
+
+    private static SnapshotCatchUp CreateCatchUp(MethodParts parts) =>
+        new(parts.Context, parts.History, parts.Transfer, parts.Decisions, parts.Results, parts.Entry);
 
     private static StepExchange CreateExchange(MethodParts parts, IExchange method) =>
         new(parts.Context, parts.Transport, method, parts.Contacts, parts.ExchangeEnded);

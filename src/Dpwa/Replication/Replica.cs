@@ -192,7 +192,9 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
     {
         lock (_writer)
         {
-            if (TryWrite() is not { } next)
+            // A copy that has just arrived in the background wins over the live model, unless the program has loaded that.
+            bool awaitsSync = _state == ReplicaState.Replaced && !_mayBeLoaded;
+            if (awaitsSync || TryWrite() is not { } next)
                 return new(IsPublished: false, IsFinite: true);
             bool isFinite = ModelUpdate.Publish(model, next);
             if (isFinite)

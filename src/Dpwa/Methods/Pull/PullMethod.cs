@@ -30,6 +30,7 @@ internal sealed class PullMethod : IMethod, IExchange
     private readonly DecisionLog _decisions;
     private readonly StepResults _results;
     private readonly LocalSteps _steps;
+    private readonly SnapshotCatchUp _catchUp;
     private readonly MixingFactor _factor;
     private readonly SnapshotClient _client;
     private readonly Ledger _own = new();
@@ -41,7 +42,7 @@ internal sealed class PullMethod : IMethod, IExchange
 
     public PullMethod(
         WorkerContext context, ITransport transport, Replica replica, LiveModel live, ModelComparison comparison, DecisionLog decisions,
-        StepResults results, LocalSteps steps, Func<IExchange, StepExchange> createExchange)
+        StepResults results, LocalSteps steps, SnapshotCatchUp catchUp, Func<IExchange, StepExchange> createExchange)
     {
         _context = context;
         _transport = transport;
@@ -51,6 +52,7 @@ internal sealed class PullMethod : IMethod, IExchange
         _decisions = decisions;
         _results = results;
         _steps = steps;
+        _catchUp = catchUp;
         _factor = new MixingFactor(context, replica.History);
         _client = new SnapshotClient(transport, replica);
         Exchange = createExchange(this);
@@ -61,14 +63,17 @@ internal sealed class PullMethod : IMethod, IExchange
 
     public StepExchange Exchange { get; }
 
-    public bool IsExchanging => Exchange.IsUnderWay;
+    public bool IsExchanging => Exchange.IsUnderWay || _catchUp.IsActive;
 
     public bool IsFree => Volatile.Read(ref _fetched) is null;
+
+    /// <summary>Whether a copy has replaced the shared state in the background, and has not reached the live model yet.</summary>
+    private bool HasCopiedModel => _replica.State == ReplicaState.Replaced;
 
     public void BeginStep(double loss)
     {
         bool isUsable = _factor.ProblemOf(loss) is null;
-        bool publishes = _steps.ExchangesNext;
+        bool publishes = _steps.ExchangesNext && !HasCopiedModel;
         bool exchanges = _steps.Begin();
 
         // Without a valid loss, send the largest one, so that peers give these parameters almost no weight.
@@ -103,6 +108,8 @@ internal sealed class PullMethod : IMethod, IExchange
     {
         if (!await wait(_hasExchanged, limit).ConfigureAwait(false))
             return null;
+        if (HasCopiedModel)
+            return TakeCopiedModel();
         if (_factor.ProblemOf(loss) is { } problem)
             return StepResults.Nothing(UpdateOutcome.Skipped, problem);
         UpdateResult earlier = _results.Take(StepResults.Nothing());
@@ -112,20 +119,39 @@ internal sealed class PullMethod : IMethod, IExchange
 
     public void TakeJoinedModel() => _live.Sync();
 
+    public void CatchUpFrom(PeerRecord source) => _catchUp.Begin(source);
+
     public LastModel? TryFinish()
     {
+        if (HasCopiedModel)
+            TakeCopiedModel();
+
         SyncResult result = _live.PublishCopy(_live.Loss);
         if (!result.IsFinite)
             return LastModel.NotFinite;
         return result.IsPublished ? LastModel.StopsGossiping : null;
     }
 
-    /// <summary>Drops the parameters of a last pull, which the final model supersedes.</summary>
-    public void StopUpdates() => Dispose();
+    /// <summary>Drops a last pull and a copy in progress, which the final model supersedes.</summary>
+    public void StopUpdates()
+    {
+        _catchUp.Cancel();
+        DropFetched();
+    }
 
-    public void DropLateUpdates() => Dispose();
+    public void DropLateUpdates() => DropFetched();
 
-    public void Dispose() => Interlocked.Exchange(ref _fetched, null)?.Dispose();
+    public void Dispose() => DropFetched();
+
+    private void DropFetched() => Interlocked.Exchange(ref _fetched, null)?.Dispose();
+
+    /// <summary>Replaces the live model with the copy. This step's pull is dropped, because no peer had a model as good.</summary>
+    private UpdateResult TakeCopiedModel()
+    {
+        DropFetched();
+        _live.Sync();
+        return _results.Take(StepResults.Nothing());
+    }
 
     /// <summary>Averages the models. The clock becomes <c>c_i ← a·c_j + (1−a)·c_i</c>, where c_j is that of the peer's model.</summary>
     private UpdateResult Mix(IncomingPayload model, in ModelInfo theirs, double loss)

@@ -9,10 +9,11 @@ public sealed class CatchUpTests
     private const int Home = 3;
 
     [Theory]
-    [InlineData("sparse")]
-    [InlineData("ad-psgd")]
-    [InlineData("gosgd")]
-    public void A_worker_whose_peers_are_lost_continues_from_the_relay(string method)
+    [InlineData("sparse", 200)]
+    [InlineData("ad-psgd", 80)]
+    [InlineData("gosgd", 80)]
+    [InlineData("dpwa", 40)] // Each pull halves the step that has just been taken.
+    public void A_worker_whose_peers_are_lost_continues_from_the_relay(string method, float minWeight)
     {
         using var fleet = new RelayedFleet(workers: 4, method);
         PollingWorker[] workers = TrainApart(fleet, home => home);
@@ -23,7 +24,7 @@ public sealed class CatchUpTests
         Assert.Equal(RunOutcome.Completed, workers[Home].Result!.Summary.Outcome);
 
         // The lost workers have trained their own weights, of which this one had seen only the first steps.
-        Assert.InRange(workers[Home].Weights[0], method == "sparse" ? 200 : 80, float.MaxValue);
+        Assert.InRange(workers[Home].Weights[0], minWeight, float.MaxValue);
         Assert.InRange(workers.Sum(worker => worker.StepsTaken) / (4.0 * fleet.Steps), 1.1, 1.35);
 
         // The summary credits them with the steps in the relay's model, which is at most two intervals old.

@@ -7,9 +7,9 @@ using Dpwa.Reconciliation;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
 
-namespace Dpwa.Methods.AdPsgd;
+namespace Dpwa.Methods.Pairwise;
 
-/// <summary>Replaces the shared state with the model of a source that cannot swap, while the worker trains.</summary>
+/// <summary>Replaces the shared state with the relay's model while the worker trains, for AD-PSGD and the pull.</summary>
 internal sealed class SnapshotCatchUp(
     WorkerContext context, ReplicaHistory history, ModelTransfer transfer, DecisionLog decisions, StepResults results, RunEntry entry)
 {
