@@ -273,6 +273,30 @@ public class ReconcilerTests
         Assert.All([Average, Adopt, KeepOwn], verdict => Assert.InRange(verdicts[verdict], 10_000, 80_000));
     }
 
+    /// <summary>A winner cannot tell its lead from a delay then, so it may take a packet of a peer that copies it.</summary>
+    [Fact]
+    public void Of_random_pairs_on_one_step_counter_only_the_side_with_fewer_steps_copies()
+    {
+        var random = new Random(2);
+        int copies = 0;
+        for (int pair = 0; pair < 10_000; pair++)
+        {
+            Situation at = RandomSituation(random);
+            uint steps = (uint)random.Next(1, 2000);
+            ModelHistory behind = Model(steps);
+            ModelHistory ahead = Model(steps + (uint)random.Next(1, 2000));
+            ExchangeAction ofBehind = Reconciler.Decide(behind, ahead, at);
+            ExchangeAction ofAhead = Reconciler.Decide(ahead, behind, at);
+            copies += ofBehind == Adopt ? 1 : 0;
+
+            Assert.NotEqual(KeepOwn, ofBehind);
+            bool takesLatePacket = at.Occasion == Occasion.Packet && ofAhead == Average;
+            Assert.True(ofAhead == Mirrored(ofBehind) || takesLatePacket, $"Pair {pair} gives {ofBehind} and {ofAhead}.");
+        }
+
+        Assert.InRange(copies, 1_000, 9_000);
+    }
+
     /// <summary>Asserts the verdict for one side, and its mirror image for the other.</summary>
     private static void AssertVerdict(ExchangeAction expected, ModelHistory own, ModelHistory peer, Situation at)
     {
