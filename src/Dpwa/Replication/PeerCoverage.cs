@@ -16,13 +16,6 @@ internal sealed class PeerCoverage
             _reports[peer] = new(ledger.Plan, ledger.Coverage, ledger.MissingSamples, ledger.IsDone, step);
     }
 
-    /// <summary>Returns true if a peer's last packet was applied, and none has been an outlier lately; otherwise, false.</summary>
-    public bool IsTrusted(ulong peer)
-    {
-        lock (_lock)
-            return _reports.ContainsKey(peer);
-    }
-
     /// <summary>Forgets a peer whose packets have had an outlier.</summary>
     public void Remove(ulong peer)
     {

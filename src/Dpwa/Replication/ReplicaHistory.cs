@@ -21,6 +21,9 @@ namespace Dpwa.Replication;
 /// <param name="counter">The index of its step counter in a ledger.</param>
 internal sealed class ReplicaHistory(int counter)
 {
+    /// <summary>The limit of <see cref="MissedClock"/>. A slow receiver loses packets all the time, and would excuse any outlier.</summary>
+    private const double MaxMissedClock = 32;
+
     private readonly Lock _lock = new();
     private readonly Ledger _live = new();
     private readonly Ledger _shared = new();
@@ -289,7 +292,11 @@ internal sealed class ReplicaHistory(int counter)
     public void Synced(bool isReplaced)
     {
         lock (_lock)
+        {
             Combine(_live, _shared, isReplaced);
+            if (isReplaced)
+                _missedClock = 0;
+        }
     }
 
     /// <summary>Records that the live model becomes the shared state.</summary>
@@ -357,13 +364,22 @@ internal sealed class ReplicaHistory(int counter)
             double gained = _shared.KnownSteps - known;
             double arrived = _shared.ContainedSteps - contained;
             double missed = gained - arrived;
-            _missedClock = Math.Max(0, _missedClock + (missed - arrived) / workers);
+            _missedClock = Math.Clamp(_missedClock + (missed - arrived) / workers, 0, MaxMissedClock);
             _version = _version with
             {
                 Clock = Math.Max(_version.Clock + gained / workers, theirs.Clock),
                 Loads = theirs.Version.IsLoadedAfter(_version) ? theirs.Version.Loads : _version.Loads,
             };
         }
+    }
+
+    /// <summary>Records that a peer's recent packets have had an outlier, so that its progress proves nothing.</summary>
+    /// <remarks>Rejected packets look like lost ones, and must not excuse the distance to their sender.</remarks>
+    public void Distrust(ulong peer)
+    {
+        Peers.Remove(peer);
+        lock (_lock)
+            _missedClock = 0;
     }
 
     /// <summary>Ends a step of a one-way method, after which the live model and the shared state contain the same steps.</summary>
@@ -436,11 +452,7 @@ internal sealed class ReplicaHistory(int counter)
         else
             Combine(target, ledger, isReplaced);
         if (isReplaced)
-        {
             Peers.Clear();
-            _missedClock = 0;
-        }
-
         Grace = 0;
     }
 }

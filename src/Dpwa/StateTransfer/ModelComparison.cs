@@ -59,12 +59,9 @@ internal sealed class ModelComparison(WorkerContext context, Heartbeats heartbea
         long lastMetInStep = context.Peers.Record(theirs.Sender)?.MetInStep ?? step;
         double unmixedSteps = (step - lastMetInStep) / Math.Max(1.0, context.Peers.Count);
 
-        // One packet evens out the clocks, but does not bring the steps of lost ones. That does not excuse a suspect peer.
+        // One packet evens out the clocks, but does not bring the steps of lost ones.
         double ownClock = history.Version.Clock;
-        if (history.Peers.IsTrusted(theirs.Sender))
-            ownClock -= history.MissedClock;
-
-        double stepsApart = Math.Max(Math.Abs(theirs.Clock - ownClock), unmixedSteps);
+        double stepsApart = Math.Max(Math.Abs(theirs.Clock - ownClock) + history.MissedClock, unmixedSteps);
         double clockRatio = theirs.Clock / Math.Max(1, ownClock);
         return new OutlierEvidence(theirs.Sender, stepsApart, clockRatio, policies.HasJumped) { PeerHasJumped = theirs.HasJumped };
     }

@@ -162,8 +162,10 @@ public sealed class SparseEndTests : IDisposable
     }
 
     /// <summary>The peer diverges during an outage, and publishes those updates afterwards.</summary>
-    [Fact]
-    public void A_peer_is_an_outlier_for_the_updates_that_the_saver_has_rejected()
+    [Theory]
+    [InlineData(20)]
+    [InlineData(14)] // The two have only just reconnected.
+    public void A_peer_is_an_outlier_for_the_updates_that_the_saver_has_rejected(int healthySteps)
     {
         using var fleet = new SparseFleet(2);
         fleet.Run(worker => worker.TrainAsync(60, rate: 0.005f));
@@ -171,7 +173,7 @@ public sealed class SparseEndTests : IDisposable
         fleet.Run(async worker =>
         {
             await worker.TrainAsync(30, rate: worker.Index == 0 ? 0.005f : 0.13f);
-            await worker.TrainAsync(20, rate: 0.005f);
+            await worker.TrainAsync(healthySteps, rate: 0.005f);
             await worker.MergeAsync();
         });
 

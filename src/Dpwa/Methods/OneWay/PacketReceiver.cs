@@ -92,7 +92,7 @@ internal sealed class PacketReceiver(
 
         // A diverging peer has all of its own updates, but its model must not count as the most complete one.
         if (reception.IsSuspect)
-            history.Peers.Remove(theirs.Sender);
+            history.Distrust(theirs.Sender);
         else if (reception.IsApplied)
             history.Peers.Set(theirs.Sender, ledger, history.Step);
 
