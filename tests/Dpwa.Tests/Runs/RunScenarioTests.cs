@@ -22,6 +22,7 @@ public class RunScenarioTests
     [InlineData("copy past the end", 1150006)]
     [InlineData("copy past the end", 1150019)]
     [InlineData("flapping link", 1160014)]
+    [InlineData("flapping link", 1170003)]
     [InlineData("sleep", 1160044)]
     [InlineData("relay down", 1080017)]
     [InlineData("offline", 1080047)]

@@ -32,7 +32,7 @@ internal static class OneWayWiring
             context, replica, history, parts.Comparison, parts.Transfer, parts.Decisions, parts.Results, parts.Entry, runner, sharesAnchor);
         var receiver = new PacketReceiver(context, history, policies, parts.Decisions, parts.Results, runner, download, copies, presence);
 
-        var owner = new StreamOwner(method.Name, receiver.Receive, Opened: receiver.StreamOpened, parts.Contacts);
+        var owner = new StreamOwner(method.Name, receiver.Receive, parts.Contacts);
         var streams = new OneWayStreams(context, runner, presence, () => parts.CreateStreams(owner), sharesAnchor);
         var replacement = new AnchorReplacement(
             context, parts.Heartbeats, replica, live, policies, runner, staging, download, copies, presence, streams);

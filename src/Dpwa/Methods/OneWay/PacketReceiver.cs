@@ -19,6 +19,9 @@ internal sealed class PacketReceiver(
 {
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
+    /// <summary>The time before which this worker does not <see cref="RepeatLastLedger"/>.</summary>
+    private long _nextRepeatTicks;
+
     /// <summary>The links to the peers; null if this worker no longer trains.</summary>
     private INeighbors? NeighborsInTraining => download.HasTrainingEnded ? null : runner.Neighbors;
 
@@ -36,6 +39,8 @@ internal sealed class PacketReceiver(
             if (!PacketFormat.HasValidMessages(messages, runner.Blocks.Length))
                 return false;
             presence.PacketArrived();
+            if (!ledger.IsDone)
+                RepeatLastLedger();
             if (download.TryReceive(theirs, ledger, messages) is { } inCopy)
                 return !inCopy.IsMalformed;
 
@@ -60,13 +65,18 @@ internal sealed class PacketReceiver(
         }
     }
 
-    /// <summary>
-    /// Sends the ledger again when a stream opens after the last step. A peer that has missed this worker's last packet would
-    /// otherwise train on samples that have already been read.
-    /// </summary>
-    public void StreamOpened()
+    /// <summary>Sends the ledger again after this worker's last step, once per timeout, because a peer still trains.</summary>
+    /// <remarks>That peer may have missed the last packet, and would then train on samples that have already been read.</remarks>
+    private void RepeatLastLedger()
     {
-        if (download.HasTrainingEnded)
+        bool hasEnded = download.HasTrainingEnded;
+        TimeSpan now = context.Now;
+        if (hasEnded && now.Ticks < Volatile.Read(ref _nextRepeatTicks))
+            return;
+
+        // During the training, each packet postpones the first repetition, so that a normal end needs none.
+        Volatile.Write(ref _nextRepeatTicks, (now + context.Options.Timeout).Ticks);
+        if (hasEnded)
             runner.SendLedger();
     }
 

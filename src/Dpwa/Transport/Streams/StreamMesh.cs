@@ -188,7 +188,6 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         FrameSender sender = _neighbors.BeginSending(peer, link.Duplex);
         try
         {
-            owner.Opened?.Invoke();
             await sender.RunAsync().ConfigureAwait(false);
         }
         finally
