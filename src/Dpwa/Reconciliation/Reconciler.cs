@@ -38,10 +38,13 @@ internal static partial class Reconciler
     private static readonly TimeSpan Jitter = TimeSpan.FromMilliseconds(500);
 
     /// <summary>Returns what this worker does: <c>Average</c>, <c>KeepOwn</c>, or <c>Adopt</c> the peer's model.</summary>
-    public static ExchangeAction Decide(in ModelHistory own, in ModelHistory peer, in Situation at)
+    public static ExchangeAction Decide(in ModelHistory own, in ModelHistory peer, Situation at)
     {
         if (at.Options.Bootstrap == BootstrapSource.None)
             return ExchangeAction.Average;
+
+        // After an outage, the steps of the other workers arrive before their heartbeats.
+        at = at with { LiveWorkers = Math.Max(at.LiveWorkers, RanksThatTrainedApart(own.Ledger, peer.Ledger)) };
 
         bool keepsOwn = Outranks(own, peer, at);
         (ModelHistory winner, ModelHistory loser) = keepsOwn ? (own, peer) : (peer, own);
@@ -235,6 +238,19 @@ internal static partial class Reconciler
         }
 
         return false;
+    }
+
+    /// <summary>Returns the number of ranks of which one model has heard more steps than the other.</summary>
+    private static int RanksThatTrainedApart(Ledger one, Ledger other)
+    {
+        int ranks = 0;
+        for (int rank = 0; rank < Ledger.Counters; rank++)
+        {
+            if (one.Steps[rank] != other.Steps[rank])
+                ranks++;
+        }
+
+        return ranks;
     }
 
     /// <summary>Returns true if the ledgers cannot show whether two models have met, and the loser has over half of the steps.</summary>

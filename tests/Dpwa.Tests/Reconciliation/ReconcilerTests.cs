@@ -186,6 +186,16 @@ public class ReconcilerTests
         Assert.Equal(Average, Reconciler.Decide(ahead, behind, Packet));
     }
 
+    [Theory]
+    [InlineData(42, false)]
+    [InlineData(43, true)]
+    public void A_worker_that_has_lost_its_peers_counts_those_whose_steps_it_lacks(uint missedOfEach, bool copies)
+    {
+        ModelHistory returning = Model(100, 100, 100, 101);
+        ModelHistory peer = Model(100 + missedOfEach, 100 + missedOfEach, 100 + missedOfEach, 100);
+        AssertVerdict(copies ? Adopt : Average, returning, peer, Packet with { LiveWorkers = 1 });
+    }
+
     [Fact]
     public void A_much_younger_model_on_the_same_step_counter_is_not_averaged()
     {

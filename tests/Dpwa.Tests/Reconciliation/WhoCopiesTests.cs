@@ -26,6 +26,8 @@ public class WhoCopiesTests
     [Theory]
     [InlineData("ad-psgd", 3, 3, 9, "")]
     [InlineData("ad-psgd", 0, 0, 40, "w1")]
+    [InlineData("gosgd", 3, 3, 8, "")] // It still takes its peers for lost when their first packet arrives.
+    [InlineData("gosgd", 3, 3, 35, "w4")]
     [InlineData("sparse", 2, 2, 12, "w3")]
     [InlineData("sparse", 0, 1, 40, "w3 w4")]
     public void Workers_train_on_while_they_are_cut_off(string method, int first, int last, int seconds, string expected)
