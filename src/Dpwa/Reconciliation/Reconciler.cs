@@ -164,9 +164,7 @@ internal static partial class Reconciler
         if (AreAlikeOnOneCounter(winner, loser))
             return StalenessBound(at);
 
-        // A restarted worker counts its steps from 0 again, so its own steps do not show that it has met the others.
-        bool haveMet = loser.Contributors > 1 && loser.StepsUnknownTo(winner) < loser.ContainedSteps;
-        if (!haveMet)
+        if (!HasMet(loser, winner))
             return LagAtStart(winner.Contributors, at);
 
         // The peers of a complete model train on until a swap brings them the news.
@@ -183,6 +181,10 @@ internal static partial class Reconciler
         // After an outage, the first peer to average with the returning worker seems far ahead of those that have trained just as long.
         bool hasTrainedAsLong = Math.Abs(winner.Version.Clock - loser.Version.Clock) < FewSteps && loser.Version.Clock > FewSteps;
         if (at.Occasion == Occasion.Exchange && hasTrainedAsLong)
+            return limit;
+
+        // A packet advances that peer's clock too, so the clocks cannot tell.
+        if (at.Occasion == Occasion.Packet && at.Method != MethodKind.Sparse && HasMet(loser.Ledger, winner.Ledger))
             return limit;
         return Math.Min(limit, DiscardWeight * WorkersIn(at) * loser.Ledger.StepsUnknownTo(winner.Ledger));
     }
@@ -214,6 +216,10 @@ internal static partial class Reconciler
         long sinceCopy = loser.Ledger.ContainedSteps - loser.StepsOfLastCopy;
         return loser.StepsOfLastCopy > 0 && loser.Ledger.StepsUnknownTo(winner.Ledger) <= sinceCopy + FewSteps;
     }
+
+    /// <summary>Returns true if a model has been mixed with others, and shares steps with another one; otherwise, false.</summary>
+    /// <remarks>A restarted worker counts its steps from 0 again, so its own steps do not show that it has met the others.</remarks>
+    private static bool HasMet(Ledger model, Ledger other) => model.Contributors > 1 && model.StepsUnknownTo(other) < model.ContainedSteps;
 
     /// <summary>Returns the steps of some workers that a model may lack if it has never met theirs.</summary>
     private static double LagAtStart(double workers, in Situation at) =>

@@ -27,6 +27,7 @@ public class WhoCopiesTests
     [InlineData("ad-psgd", 3, 3, 9, "")]
     [InlineData("ad-psgd", 0, 0, 40, "w1")]
     [InlineData("gosgd", 3, 3, 8, "")] // It still takes its peers for lost when their first packet arrives.
+    [InlineData("gosgd", 0, 0, 12, "")] // The first peer to get its packet seems far ahead of the others.
     [InlineData("gosgd", 3, 3, 35, "w4")]
     [InlineData("sparse", 2, 2, 12, "w3")]
     [InlineData("sparse", 0, 1, 40, "w3 w4")]
