@@ -64,6 +64,7 @@ internal sealed class OneWayHost(
     /// <summary>Takes over the model's device, and opens the streams of this run. Does nothing while they are open.</summary>
     public void Open()
     {
+        download.HasTrainingEnded = false;
         staging.TakeDevice();
         streams.Open();
     }
@@ -71,7 +72,6 @@ internal sealed class OneWayHost(
     public void BeginStep(double loss)
     {
         Open();
-        download.HasTrainingEnded = false;
         runner.Residual = null;
         if (download.IsAnchorMissing)
             replacement.TryCreate();

@@ -30,7 +30,8 @@ internal static class OneWayWiring
         var copies = new CopyDecision(context, history, parts.Comparison);
         var download = new AnchorDownload(
             context, replica, history, parts.Comparison, parts.Transfer, parts.Decisions, parts.Results, parts.Entry, runner, sharesAnchor);
-        var receiver = new PacketReceiver(context, history, policies, parts.Decisions, parts.Results, runner, download, copies, presence);
+        var receiver = new PacketReceiver(
+            context, history, policies, parts.Decisions, parts.Results, runner, publisher, download, copies, presence);
 
         var owner = new StreamOwner(method.Name, receiver.Receive, parts.Contacts);
         var streams = new OneWayStreams(context, runner, presence, () => parts.CreateStreams(owner), sharesAnchor);

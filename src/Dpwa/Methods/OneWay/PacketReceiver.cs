@@ -15,7 +15,7 @@ namespace Dpwa.Methods.OneWay;
 /// </summary>
 internal sealed class PacketReceiver(
     WorkerContext context, ReplicaHistory history, WorkerPolicies policies, DecisionLog decisions, StepResults results,
-    MethodRunner runner, AnchorDownload download, CopyDecision copies, PeerPresence presence)
+    MethodRunner runner, Publisher publisher, AnchorDownload download, CopyDecision copies, PeerPresence presence)
 {
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
 
@@ -40,7 +40,7 @@ internal sealed class PacketReceiver(
                 return false;
             presence.PacketArrived();
             if (!ledger.IsDone)
-                RepeatLastLedger();
+                RepeatLastLedger(neighbor);
             if (download.TryReceive(theirs, ledger, messages) is { } inCopy)
                 return !inCopy.IsMalformed;
 
@@ -67,17 +67,20 @@ internal sealed class PacketReceiver(
 
     /// <summary>Sends the ledger again after this worker's last step, once per timeout, because a peer still trains.</summary>
     /// <remarks>That peer may have missed the last packet, and would then train on samples that have already been read.</remarks>
-    private void RepeatLastLedger()
+    private void RepeatLastLedger(PeerRecord neighbor)
     {
-        bool hasEnded = download.HasTrainingEnded;
         TimeSpan now = context.Now;
-        if (hasEnded && now.Ticks < Volatile.Read(ref _nextRepeatTicks))
-            return;
+        if (download.HasTrainingEnded)
+        {
+            // After an outage, the neighbor's stream can open before the one to it.
+            bool isDue = now.Ticks >= Volatile.Read(ref _nextRepeatTicks);
+            if (!isDue || runner.Neighbors?.SendsTo(neighbor.Id) is not true)
+                return;
+            publisher.RepeatLedger();
+        }
 
-        // During the training, each packet postpones the first repetition, so that a normal end needs none.
+        // A packet during the training postpones the first repetition too, so that a normal end needs none.
         Volatile.Write(ref _nextRepeatTicks, (now + context.Options.Timeout).Ticks);
-        if (hasEnded)
-            runner.SendLedger();
     }
 
     private ExchangeAction Decide(in ModelInfo own, in ModelInfo theirs, Ledger ledger)

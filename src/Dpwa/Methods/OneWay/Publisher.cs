@@ -67,6 +67,9 @@ internal sealed class Publisher(
     /// <summary>The bytes that all messages of the next packet may have.</summary>
     public double Budget => Math.Max(0, (Neighbors?.Budget(Interval) ?? 0) - _overhead);
 
+    /// <summary>Whether a packet stands for this worker's latest steps. Otherwise, it holds their updates back.</summary>
+    private bool HasReceivers => Workers > 1 && !IsConnecting;
+
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
     private TimeSpan Interval => policies.StepTime * Math.Clamp(history.Step - _stepOfLastRound, 1, 1000);
 
@@ -118,7 +121,7 @@ internal sealed class Publisher(
         lock (_lock)
         {
             if (_toAll.Length == 0 && _drawnPeer is null)
-                Begin(_toAll);
+                Begin(_toAll, HasReceivers);
             Flush();
             double seconds = Interval.TotalSeconds;
             if (seconds > 0)
@@ -128,13 +131,25 @@ internal sealed class Publisher(
         }
     }
 
+    /// <summary>Sends only the ledger. That packet stands for no steps, because updates that were held back are not in it.</summary>
+    public void RepeatLedger()
+    {
+        lock (_lock)
+        {
+            if (_toAll.Length > 0)
+                return;
+            Begin(_toAll, hasUpdates: false);
+            Send(_toAll);
+        }
+    }
+
     private bool IsConnected(ulong peer) => Neighbors?.SendsTo(peer) is true;
 
     /// <summary>Appends a message, and sends the packet if it is full.</summary>
     private void Queue(Packet packet, int block, ReadOnlySpan<byte> message)
     {
         if (packet.Length == 0)
-            Begin(packet);
+            Begin(packet, HasReceivers);
         Appended?.Invoke(message);
         packet.Length += PacketFormat.WriteMessage(packet.Reserve(PacketFormat.MessageOverhead + message.Length), block, message);
         if (packet.Length >= FullPacketBytes)
@@ -178,10 +193,10 @@ internal sealed class Publisher(
         return NoPeer;
     }
 
-    private void Begin(Packet packet)
+    private void Begin(Packet packet, bool hasUpdates)
     {
         ModelInfo status = policies.Annotate(history.Info, history.Step);
-        status = status with { NewSteps = history.FillPacketLedger(_ledger, hasUpdates: Workers > 1 && !IsConnecting) };
+        status = status with { NewSteps = history.FillPacketLedger(_ledger, hasUpdates) };
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(_ledger)));
         PacketFormat.WriteStatus(ref writer, status with { Loss = live.Loss, IsFirstPacket = _sentTo != Neighbors }, _ledger);
         _sentTo = Neighbors;
