@@ -179,14 +179,34 @@ internal static partial class Reconciler
         double limit = MaxCostOfDiscard(winner, loser, at);
 
         // After an outage, the first peer to average with the returning worker seems far ahead of those that have trained just as long.
-        bool hasTrainedAsLong = Math.Abs(winner.Version.Clock - loser.Version.Clock) < FewSteps && loser.Version.Clock > FewSteps;
-        if (at.Occasion == Occasion.Exchange && hasTrainedAsLong)
+        if (at.Occasion == Occasion.Exchange && HasKeptTraining(loser, winner))
             return limit;
 
         // A packet advances that peer's clock too, so the clocks cannot tell.
         if (at.Occasion == Occasion.Packet && at.Method != MethodKind.Sparse && HasMet(loser.Ledger, winner.Ledger))
             return limit;
         return Math.Min(limit, DiscardWeight * WorkersIn(at) * loser.Ledger.StepsUnknownTo(winner.Ledger));
+    }
+
+    /// <summary>Returns true if the loser has trained for over half of the time in which it has missed steps; otherwise, false.</summary>
+    /// <remarks>The clock of a worker that pauses falls behind by the mean steps of those who train on.</remarks>
+    private static bool HasKeptTraining(in ModelHistory loser, in ModelHistory winner)
+    {
+        long missedSteps = 0;
+        int missedRanks = 0;
+        for (int rank = 0; rank < Ledger.Counters; rank++)
+        {
+            long lead = (long)winner.Ledger.Steps[rank] - loser.Ledger.Steps[rank];
+            if (lead <= FewSteps)
+                continue;
+            missedSteps += lead;
+            missedRanks++;
+        }
+
+        if (missedRanks == 0 || loser.Version.Clock <= FewSteps)
+            return false;
+        double lagAfterPause = (double)missedSteps / missedRanks;
+        return winner.Version.Clock - loser.Version.Clock < lagAfterPause / 2;
     }
 
     /// <summary>Returns how much the loser's own steps may add to the tolerance.</summary>

@@ -137,9 +137,10 @@ public class ReconcilerTests
         AssertVerdict(Average, Model(100, 100) with { Grace = 168 }, Model(100, 900), Swap);
     }
 
+    /// <summary>A pause during the 200 missed steps would have left the clock at 100.</summary>
     [Theory]
-    [InlineData(291, false)]
-    [InlineData(290, true)]
+    [InlineData(201, false)]
+    [InlineData(200, true)]
     public void A_peer_that_has_trained_as_long_only_lacks_the_steps_of_a_worker_that_has_returned(double clock, bool copies)
     {
         ModelHistory healthy = Model(100, 300, 300) with { Version = new ModelVersion { Clock = clock } };
