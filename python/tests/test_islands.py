@@ -189,6 +189,7 @@ class Loop(IslandCase):
         self.assertLess(reports[0]["last_loss"], reports[0]["initial_loss"] / 2)
         self.assertTrue(all(math.isfinite(report["early_loss"]) for report in reports))
 
+    @markers.slow
     def test_islands_of_different_sizes_resume_from_a_sharded_checkpoint(self):
         self.train(Island(2), Island(2), is_sharded=True, save_at=10)
         reports = self.train(Island(1), Island(2), is_sharded=True, resumes=True)

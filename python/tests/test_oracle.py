@@ -421,6 +421,10 @@ class Trainer(OracleCases, InFolder):
     framework = "trainer"
 
     @markers.slow
+    def test_indexed_data_match_one_process(self):
+        super().test_indexed_data_match_one_process()
+
+    @markers.slow
     def test_streamed_data_match_one_process(self):
         super().test_streamed_data_match_one_process()
 

@@ -109,6 +109,7 @@ class Machines(InFolder):
 
 class KeepingRelay(Machines):
     @needs()
+    @markers.slow
     def test_a_program_joins_with_its_own_token_and_the_pulled_and_kept_files_have_its_weights(
         self,
     ):

@@ -179,10 +179,9 @@ class Table(Replacing):
         self.assertEqual(oracle["summary"][:2], main["summary"][:2])
 
 
-# The gate runs one row for each framework, and each from another source.
+# The gate runs these rows. It tests the Trainer with a relay in test_rollback.py.
 GATE_ROWS = [
     ("lightning", "peer", "main"),
-    ("trainer", "relay", "all"),
     ("loop", "checkpoint", "all"),
 ]
 

@@ -285,6 +285,7 @@ class Trainer(ObjectiveCases, InFolder):
             {(round(entry["loss"], 3), round(entry["grad_norm"], 3)) for entry in result["log"]},
         )
 
+    @markers.slow
     def test_a_loss_that_the_program_divides_itself_has_the_gradient_of_one_process(self):
         for divisor, scale in ("a copy", 4), ("args", 4), ("nothing", 16):
             with self.subTest(divisor):

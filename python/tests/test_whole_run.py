@@ -74,6 +74,7 @@ class Streams(InFolder):
         self.assertLess(self.samples().total() - before, 0.6 * 960)
         self.assertLess(max(decoded for _, decoded in results), 960 - 200)
 
+    @markers.slow
     def test_streams_of_hugging_face_are_read_fully_by_unequal_workers(self):
         for kind in ("shuffled", "taken", "processes"):
             with self.subTest(kind):

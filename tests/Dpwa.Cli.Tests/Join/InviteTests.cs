@@ -89,6 +89,7 @@ public sealed class InviteTests : TokenTest
     }
 
     [Fact]
+    [Slow]
     public async Task Pull_gets_the_final_model_after_the_workers_have_gone_and_nothing_without_the_key()
     {
         const string file = "model.safetensors";

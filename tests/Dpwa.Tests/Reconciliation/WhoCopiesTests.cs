@@ -24,6 +24,7 @@ public class WhoCopiesTests
     }
 
     [Theory]
+    [Slow]
     [InlineData("ad-psgd", 3, 3, 9, "")]
     [InlineData("ad-psgd", 0, 0, 40, "w1")]
     [InlineData("gosgd", 3, 3, 8, "")] // It still takes its peers for lost when their first packet arrives.
