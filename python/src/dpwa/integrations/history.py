@@ -8,16 +8,14 @@ network is unpickled.
 
 from __future__ import annotations
 
-import base64
-import json
-import zlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
 import torch
 
 from .._native.abi import HISTORY
 from .._native.engine import LOGGER
+from .received import pack, unpack
 
 if TYPE_CHECKING:
     from ..training import Training
@@ -76,16 +74,6 @@ class History:
             if not is_empty:
                 states[part.name] = state
         self._engine.publish_state(HISTORY, pack(states))
-
-
-def pack(fields: Mapping[str, object]) -> bytes:
-    """Returns compressed JSON as Base64, because the engine takes text."""
-    return base64.b64encode(zlib.compress(json.dumps(fields, default=float).encode()))
-
-
-def unpack(text: str | bytes) -> dict[str, Any]:
-    """Reverses :func:`pack`."""
-    return json.loads(zlib.decompress(base64.b64decode(text)))
 
 
 def _encode(value: Any) -> object:  # noqa: ANN401 (a callback's state can hold anything)

@@ -7,29 +7,26 @@ the next main process loads it into its own framework.
 
 The workers may not share a disk, and a path may hold a file of an earlier run. So the record also
 has a *stamp* of each important checkpoint: a checksum by which any worker can recognize it.
+
+A record names no folder and no URL. Each worker looks for the checkpoints in its own folders, and
+uses an existing file only if it is known to belong to the run.
 """
 
 from __future__ import annotations
 
 import abc
-import contextlib
 import itertools
 import logging
 import os
 import socket
-import zlib
-from pathlib import Path
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar, cast
+from typing import TYPE_CHECKING, Callable, Generic, NamedTuple, TypeVar, cast
 
 from .._native.engine import LOGGER, tell
-from .history import pack, unpack
+from . import received
+from .files import exists, stamp_of
 
 if TYPE_CHECKING:
     from .session import Session
-
-# A stamp covers the end of a file, where an archive has its checksums and a Trainer's state has its
-# last log entries.
-STAMPED_BYTES = 4096
 
 # The stamp of a missing checkpoint. A stamp of None instead means that it cannot be checked.
 ABSENT_STAMP = 0
@@ -46,8 +43,13 @@ class Origin(NamedTuple):
     name: str
     #: Completes the sentence "It was written on ...".
     host: str
-    #: ``None`` if the checkpoint cannot be checked, for example because its path is a URL.
+    #: ``None`` if the checkpoint cannot be checked, for example because it is still being written.
     stamp: int | None
+
+    @classmethod
+    def decode(cls, value: object) -> Origin:
+        stamp = received.optional(received.count)
+        return cls(*received.fields(value, received.label, received.label, stamp))
 
 
 class Record(NamedTuple):
@@ -63,13 +65,17 @@ class Record(NamedTuple):
     last: int
 
     def encode(self) -> bytes:
-        return pack(self._asdict())
+        return received.pack(self._asdict())
 
     @classmethod
-    def decode(cls, text: bytes) -> Record:
-        fields = unpack(text)
-        best = [Origin(*origin) for origin in fields["best"]]
-        return cls(fields["progress"], fields["state"], best, fields["last"])
+    def decode(cls, text: bytes, decode_state: Callable[[object], object]) -> Record:
+        fields = received.unpack(text)
+        return cls(
+            progress=received.fraction(fields.get("progress")),
+            state=decode_state(fields.get("state")),
+            best=received.items(fields.get("best"), Origin.decode),
+            last=received.count(fields.get("last")),
+        )
 
 
 class MainProcessRole(abc.ABC, Generic[State]):
@@ -95,6 +101,8 @@ class MainProcessRole(abc.ABC, Generic[State]):
         self._inherited = self._initial
         #: The record that this worker has published or adopted last.
         self._record = self._initial
+        #: The last malformed record, which has been reported.
+        self._rejected = b""
 
         # Both are as of the last call of update_role().
         self._has_role = False
@@ -109,8 +117,12 @@ class MainProcessRole(abc.ABC, Generic[State]):
         """Returns what the framework remembers about its checkpoints, in types that JSON has."""
 
     @abc.abstractmethod
+    def decode_state(self, value: object) -> State:
+        """Validates each field of a peer's :meth:`export_state` with the module ``received``."""
+
+    @abc.abstractmethod
     def import_state(self, state: State) -> None:
-        """Loads a result of :meth:`export_state`. JSON may have turned its tuples into lists."""
+        """Loads a result of :meth:`export_state` or :meth:`decode_state`."""
 
     @abc.abstractmethod
     def best_paths(self) -> list[str]:
@@ -194,10 +206,18 @@ class MainProcessRole(abc.ABC, Generic[State]):
         return [(path, origin) for path, origin in best if not self._is_on_disk(path, origin)]
 
     def _is_on_disk(self, path: str, origin: Origin) -> bool:
-        if origin.stamp in (None, stamp_of(path)):
+        if not path:
+            return True
+        if origin.stamp is None:
+            return path in self._written or self._belongs_to_run(path)
+        if origin.stamp == stamp_of(path):
             return True
         # An asynchronous write or a callback may have changed this worker's file after its stamp.
-        return path in self._written and os.path.exists(path)
+        return path in self._written and exists(path)
+
+    @abc.abstractmethod
+    def _belongs_to_run(self, path: str) -> bool:
+        """Returns whether this worker can tell without a stamp that a checkpoint is the run's."""
 
     def _tell_of_takeover(self) -> None:
         if self._training.core.engine.step_state.stands_in:
@@ -236,16 +256,18 @@ class MainProcessRole(abc.ABC, Generic[State]):
         recorded = itertools.chain(self._record.best, itertools.repeat(None))
         origins = []
         for path, known in zip(self.best_paths(), recorded):
-            name = os.path.basename(path)
+            name = received.label(os.path.basename(path))
             if not path:
                 origins.append(Origin(name, this_host, stamp=None))
-            elif path == written or is_url(path):
+            elif path == written:
                 origins.append(Origin(name, this_host, stamp_of(path)))
             elif known is not None and known.name == name:
                 origins.append(known)
             else:
-                # The path is from before a resume, so the file may be missing.
-                origins.append(Origin(name, "another machine", stamp_of(path) or ABSENT_STAMP))
+                # The path is from before a resume, so the file may be missing. A peer must not
+                # learn the stamp of an unrelated file by naming it.
+                stamp = stamp_of(path) if self._belongs_to_run(path) else None
+                origins.append(Origin(name, "another machine", stamp or ABSENT_STAMP))
         return origins
 
     def _send(self, written: str) -> Record:
@@ -259,50 +281,21 @@ class MainProcessRole(abc.ABC, Generic[State]):
         )
         text = record.encode()
         self._training.core.engine.publish_main_state(record.progress, text)
-        return Record.decode(text)
+        return Record.decode(text, self.decode_state)
 
     def _read(self) -> Record:
         engine = self._training.core.engine
         text = self._lead("read the state of the main process", engine.read_main_state)
-        return Record.decode(text) if text else self._initial
-
-
-def is_url(path: str) -> bool:
-    return "://" in path
-
-
-def relative(path: str, folder: str | os.PathLike[str]) -> str:
-    """Returns the name of a checkpoint within a folder, or its whole path if it is elsewhere."""
-    prefix = os.path.join(folder, "")
-    if path.startswith(prefix):
-        return path.removeprefix(prefix)
-    if not path or is_url(path):
-        return path
-    return os.path.abspath(path)
-
-
-def locate(name: str, own: str | os.PathLike[str], earlier: str | os.PathLike[str]) -> str:
-    """Turns a result of :func:`relative` back into a path.
-
-    Args:
-        own: This worker's output folder.
-        earlier: That of the previous main process. It is used if the checkpoint exists only there.
-    """
-    if not name or is_url(name):
-        return name
-    for folder in (own, earlier):
-        path = os.path.join(folder, name)
-        if os.path.exists(path):
-            return path
-    return os.path.join(own, name)
-
-
-def stamp_of(checkpoint: str) -> int | None:
-    """Returns the checksum that identifies a checkpoint, or ``None`` if it cannot be read."""
-    # A checkpoint is one file, a folder of the Trainer, or a folder of Lightning's shards.
-    root = Path(checkpoint)
-    for path in (root, root / "trainer_state.json", root / "meta.pt"):
-        with contextlib.suppress(OSError), path.open("rb") as file:
-            file.seek(max(0, path.stat().st_size - STAMPED_BYTES))
-            return zlib.crc32(file.read())
-    return None
+        if not text:
+            return self._initial
+        try:
+            return Record.decode(text, self.decode_state)
+        except received.MalformedError as error:
+            if text != self._rejected:
+                LOGGER.warning(
+                    "Ignoring another worker's list of checkpoints, because %s. Check that all "
+                    "machines have the same version of Dpwa, and that you trust them.",
+                    error,
+                )
+            self._rejected = text
+            return self._record

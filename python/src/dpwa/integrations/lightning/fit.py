@@ -15,16 +15,12 @@ from ..session import LoopEnd, Session
 from . import internals, package
 from .creation import create_training, settings_of
 from .loops import RunLoops
-from .main_process import LightningMainProcess
+from .main_process import LightningMainProcess, is_tracker
 from .plan import UNLIMITED, Plan, Start
 
 if TYPE_CHECKING:
     from lightning.pytorch import Trainer
     from lightning.pytorch.utilities.types import STEP_OUTPUT
-
-# A new main process continues the files of these loggers. With any other logger, such as that of
-# Weights & Biases, it would open a second run.
-FILE_LOGGERS = {"CSVLogger", "TensorBoardLogger"}
 
 
 class FitStage(enum.Enum):
@@ -130,7 +126,7 @@ class Fit:
 
         self._main_process = LightningMainProcess(trainer, session)
         resumed_step = internals.global_step(trainer) - self.plan.start.steps_before
-        session.begin(resumed_step, has_tracker=any(map(_is_tracker, trainer.loggers)))
+        session.begin(resumed_step, has_tracker=any(map(is_tracker, trainer.loggers)))
         self._main_process.begin()
         self._restored_stops = _early_stops(trainer)
 
@@ -278,7 +274,3 @@ def _early_stops(trainer: Trainer) -> set[tuple[int, int]]:
         if callback.stopped_epoch > 0 or has_reason or is_out_of_patience:
             stops.add((index, callback.stopped_epoch))
     return stops
-
-
-def _is_tracker(logger: object) -> bool:
-    return FILE_LOGGERS.isdisjoint(package.class_names(logger))

@@ -9,49 +9,41 @@ from __future__ import annotations
 
 import contextlib
 import csv
+import functools
 import os
 import time
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-import torch
-
+from .. import received
+from ..files import is_url
 from ..history import History, HistoryPart
-from ..main_process import MainProcessRole, is_url, locate, relative
+from ..main_process import MainProcessRole
 from ..session import Session
-from . import internals
+from . import internals, package
+from .checkpoint_files import CheckpointFiles, FileList
 
 if TYPE_CHECKING:
     from lightning.pytorch import Trainer
     from lightning.pytorch.callbacks import ModelCheckpoint
-    from lightning.pytorch.loggers import CSVLogger
+    from lightning.pytorch.loggers import CSVLogger, Logger
 
 # Reading the state of the callbacks may wait for the device. Within an epoch, it is therefore
 # published only at this interval.
 HISTORY_SECONDS = 1
 
-# The record has room for this many of a callback's best checkpoints. The next main process does not
-# learn of the others, and so never deletes them.
-MAX_BEST = 16
+# A new main process continues the files of these loggers. With any other logger, such as that of
+# Weights & Biases, it would open a second run.
+FILE_LOGGERS = {"CSVLogger", "TensorBoardLogger"}
 
 # The entries in the saved state of a ModelCheckpoint that hold one path each.
 PATH_KEYS = ("best_model_path", "kth_best_model_path", "last_model_path")
 
 
-class CheckpointFiles(NamedTuple):
-    """The files of one ``ModelCheckpoint``. Their names are relative to the folder."""
-
-    folder: str
-    best: str
-    last: str
-    #: The names and the scores of the top k, the best first.
-    ranking: list[tuple[str, float]]
-
-
 class State(NamedTuple):
     """The state that moves with the role, in the order of the Trainer's callbacks and loggers."""
 
-    checkpoints: list[CheckpointFiles]
-    logger_versions: list[int | str | None]
+    checkpoints: list[FileList]
+    logger_versions: list[int | None]
 
 
 class LightningMainProcess(MainProcessRole[State]):
@@ -68,6 +60,7 @@ class LightningMainProcess(MainProcessRole[State]):
         self._checkpointers: list[ModelCheckpoint] = [
             one for one in trainer.checkpoint_callbacks if hasattr(one, "best_k_models")
         ]
+        self._files = [CheckpointFiles(trainer, one) for one in self._checkpointers]
         self._history = History(session.training, self._history_parts())
         self._history_published_at = 0.0
         super().__init__(session)
@@ -105,60 +98,36 @@ class LightningMainProcess(MainProcessRole[State]):
     def best_paths(self) -> list[str]:
         return [callback.best_model_path for callback in self._checkpointers]
 
+    def _belongs_to_run(self, path: str) -> bool:
+        return any(one.has_listed(path) for one in self._files)
+
     def export_state(self) -> State:
         return State(
-            [_files_of(callback) for callback in self._checkpointers],
-            [internals.logger_version(logger) for logger in self._trainer.loggers],
+            [one.export() for one in self._files],
+            [_numbered_version(logger) for logger in self._trainer.loggers],
         )
 
+    def decode_state(self, value: object) -> State:
+        checkpoints, versions = received.fields(value, _decode_checkpoints, _decode_versions)
+        return State(checkpoints, versions)
+
     def import_state(self, state: State) -> None:
-        checkpoints, logger_versions = state  # JSON has turned the named tuples into lists
-        for callback, files in zip(self._checkpointers, checkpoints):
-            self._adopt_files(callback, CheckpointFiles(*files))
+        for own, listed in zip(self._files, state.checkpoints):
+            own.continue_folder(listed.version)
+            paths = self._lead("find the run's checkpoints", functools.partial(own.locate, listed))
+            own.adopt(listed, paths)
         if self._has_role and not self._has_started_loggers:
             self._has_started_loggers = True
-            self._continue_logs(logger_versions)
+            self._continue_logs(state.logger_versions)
             self._start_progress_bar()
 
-    def _adopt_files(self, callback: ModelCheckpoint, files: CheckpointFiles) -> None:
-        folder = self._continued_folder(str(callback.dirpath), files.folder)
-        scores = {
-            locate(name, folder, files.folder): torch.tensor(float(score))
-            for name, score in files.ranking
-        }
-        callback.dirpath = folder
-        callback.best_model_path = locate(files.best, folder, files.folder)
-        callback.last_model_path = locate(files.last, folder, earlier=folder)
-        callback.best_k_models = scores
-        callback.best_model_score = next(iter(scores.values()), None)
-        internals.forget_last_saved_step(callback)
-        if scores:
-            worst = list(scores)[-1]
-            callback.kth_best_model_path = worst
-            callback.kth_value = scores[worst]
-
-    def _continued_folder(self, own: str, earlier: str) -> str:
-        """Returns this worker's folder for checkpoints, given that of the earlier main process.
-
-        The default folder contains the first logger's version, which each worker chooses by itself.
-        So ``logs/version_1/checkpoints`` becomes ``logs/version_0/checkpoints`` if the earlier main
-        process had version 0. Any other folder stays as it is.
-        """
-        logger = self._trainer.logger
-        if not logger:
-            return own
-        logs = os.path.join(logger.save_dir or self._trainer.default_root_dir, str(logger.name))
-        own_version, name = os.path.split(own)
-        earlier_version, earlier_name = os.path.split(earlier)
-        root = os.path.dirname(own_version)
-        if name != earlier_name or os.path.realpath(root) != os.path.realpath(logs):
-            return own
-        return os.path.join(root, os.path.basename(earlier_version), name)
-
-    def _continue_logs(self, versions: list[int | str | None]) -> None:
+    def _continue_logs(self, versions: list[int | None]) -> None:
         """Makes the loggers write to the first main process's folders, not to a new version."""
         for logger, version in zip(self._trainer.loggers, versions):
-            internals.set_logger_version(logger, version)
+            # A version that is text names a folder or a tracker's run, which a peer may not choose.
+            has_own_name = isinstance(internals.logger_version(logger), str)
+            if version is not None and not has_own_name and not is_tracker(logger):
+                internals.set_logger_version(logger, version)
             if type(logger).__name__ == "CSVLogger" and self._trainer.is_global_zero:
                 _append_to_csv(logger)
 
@@ -223,28 +192,22 @@ class LightningMainProcess(MainProcessRole[State]):
             self.report_absent_best()
 
 
-def _files_of(callback: ModelCheckpoint) -> CheckpointFiles:
-    folder = str(callback.dirpath)
-    scores = callback.best_k_models
-    best_first = sorted(scores, key=scores.get, reverse=callback.mode == "max")
-    return CheckpointFiles(
-        folder,
-        best=relative(callback.best_model_path, folder),
-        last=relative(_last_path(callback), folder),
-        ranking=[(relative(path, folder), float(scores[path])) for path in best_first[:MAX_BEST]],
-    )
+def is_tracker(logger: Logger) -> bool:
+    return FILE_LOGGERS.isdisjoint(package.class_names(logger))
 
 
-def _last_path(callback: ModelCheckpoint) -> str:
-    """Returns the path of ``last.ckpt``, even before the callback has written it.
+def _numbered_version(logger: Logger) -> int | None:
+    version = internals.logger_version(logger)
+    is_number = type(version) is int and 0 <= version <= received.MAX_COUNT
+    return cast(int, version) if is_number else None
 
-    The main process may be lost between its first write and publishing that. Its successor would
-    then take the file for that of another run, and choose the name ``last-v1.ckpt``.
-    """
-    if callback.last_model_path or not callback.save_last:
-        return callback.last_model_path
-    usual = callback.format_checkpoint_name({}, callback.CHECKPOINT_NAME_LAST)
-    return usual if _is_absent(usual) else callback.last_model_path
+
+def _decode_checkpoints(value: object) -> list[FileList]:
+    return received.items(value, FileList.decode)
+
+
+def _decode_versions(value: object) -> list[int | None]:
+    return received.items(value, received.optional(received.count))
 
 
 def _is_absent(path: str) -> bool:
@@ -278,7 +241,11 @@ def _relocate(state: dict[str, Any], folder: str) -> None:
     earlier = state["dirpath"]
 
     def new_path(path: str) -> str:
-        return locate(relative(path, earlier), folder, earlier)
+        prefix = os.path.join(earlier, "")
+        if not path.startswith(prefix):
+            return path
+        moved = os.path.join(folder, path.removeprefix(prefix))
+        return path if os.path.exists(path) and not os.path.exists(moved) else moved
 
     def has_moved(path: str) -> bool:
         return new_path(path) != path and os.path.exists(new_path(path))

@@ -15,7 +15,7 @@ from typing import Any
 
 from ..._native.engine import LOGGER
 from ..._training.rollback import Checkpoint, LoadedCheckpoint, state_in
-from ..main_process import is_url
+from ..files import is_url
 
 # The Trainer writes this file last, so a checkpoint that has it is complete.
 TRAINER_STATE_FILE = "trainer_state.json"
@@ -33,18 +33,18 @@ def step_of(checkpoint: Path) -> int:
     return int(checkpoint.name.partition("-")[2])
 
 
-def _is_numbered(path: Path) -> bool:
+def is_numbered(path: Path) -> bool:
     return re.fullmatch(r"checkpoint-\d+", path.name) is not None
 
 
-def _is_complete(checkpoint: Path) -> bool:
+def is_complete(checkpoint: Path) -> bool:
     return (checkpoint / TRAINER_STATE_FILE).exists()
 
 
 def list_checkpoints(folder: str | Path) -> list[Path]:
     """Returns the checkpoints in a directory from oldest to newest, including incomplete ones."""
     paths = Path(folder).glob("checkpoint-*")
-    return sorted((path for path in paths if _is_numbered(path) and path.is_dir()), key=step_of)
+    return sorted((path for path in paths if is_numbered(path) and path.is_dir()), key=step_of)
 
 
 def read_state(checkpoint: Path) -> dict[str, Any] | None:
@@ -94,9 +94,9 @@ def _last_readable(checkpoints: list[Path]) -> str | None:
 def has_vanished(checkpoint: str) -> bool:
     """Returns whether a numbered checkpoint is gone or incomplete."""
     path = Path(checkpoint)
-    if not _is_numbered(path) or is_url(str(checkpoint)):
+    if not is_numbered(path) or is_url(str(checkpoint)):
         return False  # a subclass of the Trainer may resolve such names itself
-    return not _is_complete(path)
+    return not is_complete(path)
 
 
 def with_later_ones(checkpoint: str | None) -> LoadedCheckpoint | None:
@@ -130,7 +130,7 @@ def rotate(checkpoints: list[Path], limit: int, latest_step: int, best_name: str
 
     Unlike the Trainer, it goes by their numbers instead of their modification times.
     """
-    complete = [path for path in checkpoints if _is_complete(path)]
+    complete = [path for path in checkpoints if is_complete(path)]
     older = [path for path in complete if path.name != best_name and step_of(path) < latest_step]
     excess = max(0, len(complete) - limit)
 

@@ -10,8 +10,9 @@ from transformers import Trainer
 
 from ..._native.engine import LOGGER
 from ..._patches.members import replaced
-from .. import standby
-from ..main_process import MainProcessRole, locate, stamp_of
+from .. import received, standby
+from ..files import stamp_of
+from ..main_process import ABSENT_STAMP, MainProcessRole
 from ..session import Session
 from . import checkpoints, internals
 from .callbacks import cause_of_stop
@@ -20,14 +21,13 @@ from .callbacks import cause_of_stop
 class CheckpointState(NamedTuple):
     """What the next main process must know to continue a Trainer's series of checkpoints."""
 
-    #: The last part of ``output_dir``.
+    #: The last part of ``output_dir``. It is only compared and shown.
     folder_name: str
     latest_step: int
     best_metric: float | None
     best_step: int | None
-    #: The two parts of ``best_model_checkpoint``. They are empty if there is none.
-    best_folder: str
-    best_name: str
+    #: The number in the name of ``best_model_checkpoint``.
+    best_number: int | None
 
 
 class TrainerMainProcess(MainProcessRole[CheckpointState]):
@@ -38,7 +38,11 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         self._folder = Path(trainer.args.output_dir)
         #: The number of the run's latest checkpoint, whichever worker has written it.
         self._latest_step = int(trainer.state.global_step)
+        self._resumed_step = self._latest_step
+        self._resumed_best = self._best_path()
+        #: These may be from an earlier run. The list is cleared once such ones have been moved.
         self._found_at_start = checkpoints.list_checkpoints(self._folder)
+        self._is_folder_of_run = False
         self._has_final_checkpoint = False
         super().__init__(session)
 
@@ -94,7 +98,7 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         earlier = [
             path
             for path in self._found_at_start
-            if checkpoints.step_of(path) > self._latest_step and path.exists()
+            if not self._belongs_to_run(path) and path.exists()
         ]
         self._found_at_start = []
         if earlier:
@@ -163,18 +167,23 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         return self._trainer.state.best_model_checkpoint or ""
 
     def export_state(self) -> CheckpointState:
-        best_folder, best_name = os.path.split(self._best_path())
+        best = Path(self._best_path())
+        best_step = self._trainer.state.best_global_step
         return CheckpointState(
-            folder_name=self._folder.name,
+            folder_name=received.label(self._folder.name),
             latest_step=self._latest_step,
             best_metric=self._trainer.state.best_metric,
-            best_step=self._trainer.state.best_global_step,
-            best_folder=best_folder,
-            best_name=best_name,
+            best_step=None if best_step is None else int(best_step),
+            best_number=checkpoints.step_of(best) if checkpoints.is_numbered(best) else None,
         )
 
+    def decode_state(self, value: object) -> CheckpointState:
+        metric = received.optional(received.number)
+        step = received.optional(received.count)
+        decoders = received.label, received.count, metric, step, step
+        return CheckpointState(*received.fields(value, *decoders))
+
     def import_state(self, state: CheckpointState) -> None:
-        state = CheckpointState(*state)  # JSON has made it a list
         if state.folder_name != self._folder.name and self._has_role:
             LOGGER.warning(
                 "The checkpoints up to step %d are in a folder named %s, but this worker's "
@@ -188,27 +197,64 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         self._latest_step = state.latest_step
         trainer.state.best_metric = state.best_metric
         trainer.state.best_global_step = state.best_step
-        best_path = locate(self._find_best_name(state), trainer.args.output_dir, state.best_folder)
-        trainer.state.best_model_checkpoint = best_path or None
+        self._recognize_folder()
+        trainer.state.best_model_checkpoint = self._locate_best(state)
         self._continue_saved_log()
 
-    def _find_best_name(self, state: CheckpointState) -> str:
-        """Returns the name of the best checkpoint, from the disk if the record may lack it."""
-        if not state.best_step:
-            return state.best_name
+    def _recognize_folder(self) -> None:
+        """Finds out whether an earlier main process of the run has written to ``output_dir``.
+
+        Its word is not enough, because the rotation would then delete the checkpoints of another
+        run. It has to know the content of one of them.
+        """
+        if self._is_folder_of_run:
+            return
+        stamps: set[int | None] = set()
+        for record in (self._inherited, self._record):
+            stamps |= {record.last, *(origin.stamp for origin in record.best)}
+        stamps -= {None, ABSENT_STAMP}
+        found = checkpoints.list_checkpoints(self._folder)
+        self._is_folder_of_run = any(stamp_of(str(path)) in stamps for path in found)
+
+    def _belongs_to_run(self, path: str | Path) -> bool:
+        checkpoint = Path(path)
+        if checkpoint not in self._found_at_start:
+            return True
+        step = checkpoints.step_of(checkpoint)
+        if step > self._latest_step:
+            return False
+        # The first main process may still be writing its first checkpoint.
+        is_being_written = step == self._latest_step and not checkpoints.is_complete(checkpoint)
+        return self._is_folder_of_run or step <= self._resumed_step or is_being_written
+
+    def _locate_best(self, state: CheckpointState) -> str | None:
+        """Returns the path of the best checkpoint, from the disk if the record may lack it."""
+        number = state.best_number
         # If the latest checkpoint is the best, its worker may have been lost before it published
-        # the name. The Trainer also forgets a path that has moved.
-        may_be_outdated = state.best_step == state.latest_step or not state.best_name
-        if not may_be_outdated:
-            return state.best_name
-        name = checkpoints.name_of(state.best_step)
-        saved = checkpoints.read_state(self._folder / name)
-        if saved and saved.get("best_metric") == state.best_metric:
-            return name
-        return state.best_name
+        # the number. The Trainer also forgets a path that has moved.
+        may_be_outdated = state.best_step == state.latest_step or number is None
+        if may_be_outdated and self._has_saved_best_metric(state):
+            number = state.best_step
+        if number is None:
+            return None
+
+        name = checkpoints.name_of(number)
+        path = os.path.join(self._trainer.args.output_dir, name)
+        # This worker may have resumed from another folder, which still has the best checkpoint.
+        if Path(self._resumed_best).name == name and not os.path.exists(path):
+            return self._resumed_best if os.path.exists(self._resumed_best) else path
+        return path
+
+    def _has_saved_best_metric(self, state: CheckpointState) -> bool:
+        if not state.best_step or state.best_metric is None:
+            return False
+        saved = checkpoints.read_state(self._folder / checkpoints.name_of(state.best_step))
+        return saved is not None and saved.get("best_metric") == state.best_metric
 
     def _continue_saved_log(self) -> None:
         """Takes the log up to the latest checkpoint from there, if this worker can read it."""
+        if not self._belongs_to_run(self._latest_checkpoint):
+            return
         saved = checkpoints.read_state(self._latest_checkpoint)
         if not saved:
             return

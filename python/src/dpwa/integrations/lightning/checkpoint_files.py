@@ -1,0 +1,201 @@
+"""Moves the list of a ``ModelCheckpoint``'s files between workers, as names without a folder.
+
+The callback loads, overwrites and deletes the files on its list. Its folder may also hold the
+checkpoints of earlier runs, or even the user's code, so a peer cannot put just any name there.
+"""
+
+from __future__ import annotations
+
+import collections
+import os
+import re
+from typing import TYPE_CHECKING, NamedTuple
+
+import torch
+
+from .. import files, received
+from . import internals
+
+if TYPE_CHECKING:
+    from lightning.pytorch import Trainer
+    from lightning.pytorch.callbacks import ModelCheckpoint
+
+# The record has room for this many of a callback's best checkpoints. The next main process does not
+# learn of the others, and so never deletes them.
+MAX_BEST = 16
+
+# A checkpoint of the run may have the name of an unrelated file on this disk. It must keep its
+# place in the ranking, so it is listed in this subfolder, which does not exist.
+ELSEWHERE = "_on-another-machine"
+
+# The parts of a file name that differ between the checkpoints of one callback: the values of the
+# metrics, and the suffix that Lightning adds to a name that is taken.
+VARIABLE_PARTS = re.compile(r"-v\d+(?=\.\w+$)|nan|inf|e[+-]\d|[\d.,+\- ]")
+
+
+class File(NamedTuple):
+    #: Relative to the callback's folder. It is empty if there is no such checkpoint.
+    name: str
+    stamp: int | None
+
+    @classmethod
+    def decode(cls, value: object) -> File:
+        return cls(*received.fields(value, received.name, received.optional(received.count)))
+
+
+class FileList(NamedTuple):
+    """The files of one ``ModelCheckpoint``."""
+
+    #: The logger's version in the path of the default folder, or ``None`` for any other folder.
+    version: int | None
+    best: File
+    last: File
+    #: The top k with their scores, the best first.
+    ranking: list[tuple[File, float]]
+
+    @classmethod
+    def decode(cls, value: object) -> FileList:
+        def ranking(entries: object) -> list[tuple[File, float]]:
+            return received.items(entries, ranked)[:MAX_BEST]
+
+        def ranked(entry: object) -> tuple[File, float]:
+            file, score = received.fields(entry, File.decode, received.number)
+            return file, score
+
+        version = received.optional(received.count)
+        return cls(*received.fields(value, version, File.decode, File.decode, ranking))
+
+
+class CheckpointFiles:
+    """Exports the files of one callback, and adopts those that another main process has listed."""
+
+    def __init__(self, trainer: Trainer, callback: ModelCheckpoint) -> None:
+        self._trainer = trainer
+        self._callback = callback
+        #: The paths that the callback has listed in this worker, and so belong to the run.
+        self._listed: set[str] = set()
+        #: The stamps from the last adoption. They stand in for the files that are not on this disk.
+        self._adopted_stamps: dict[str, int | None] = {}
+        #: After a resume, the best checkpoint may be in another folder.
+        self._resumed_best = callback.best_model_path
+
+    @property
+    def _folder(self) -> str:
+        return str(self._callback.dirpath)
+
+    def export(self) -> FileList:
+        callback = self._callback
+        scores = callback.best_k_models
+        best_first = sorted(scores, key=scores.get, reverse=callback.mode == "max")[:MAX_BEST]
+        ranking = [(self._export(path), float(scores[path])) for path in best_first]
+        return FileList(
+            version=self._version_of_folder(),
+            best=self._export(callback.best_model_path),
+            last=self._export(self._last_path()),
+            ranking=[(file, score) for file, score in ranking if file.name],
+        )
+
+    def _export(self, path: str) -> File:
+        elsewhere = os.path.join(self._folder, ELSEWHERE, "")
+        if path.startswith(elsewhere):
+            return File(files.name_in(elsewhere, path), self._adopted_stamps.get(path))
+        if files.is_url(path) and not path.startswith(self._folder):
+            return File("", stamp=None)  # only the configured bucket is ever contacted
+        self._listed.add(path)
+        stamp = files.stamp_of(path) or self._adopted_stamps.get(path)
+        return File(files.name_in(self._folder, path), stamp)
+
+    def has_listed(self, path: str) -> bool:
+        return path in self._listed
+
+    def _last_path(self) -> str:
+        """Returns the path of ``last.ckpt``, even before the callback has written it.
+
+        The main process may be lost between its first write and publishing that. Its successor
+        would then take the file for that of another run, and choose the name ``last-v1.ckpt``.
+        """
+        callback = self._callback
+        if callback.last_model_path or not callback.save_last:
+            return callback.last_model_path
+        usual = self._usual_path(callback.CHECKPOINT_NAME_LAST)
+        return "" if files.exists(usual) else usual
+
+    def _usual_path(self, pattern: str | None = None) -> str:
+        """Returns the path that the callback would choose if all metrics were 0."""
+        metrics: dict[str, torch.Tensor] = collections.defaultdict(lambda: torch.tensor(0))
+        return self._callback.format_checkpoint_name(metrics, pattern)
+
+    # Adopting another worker's list.
+
+    def continue_folder(self, version: int | None) -> None:
+        """Moves to the default folder of the earlier main process.
+
+        That folder contains the first logger's version, which each worker chooses by itself. So
+        ``logs/version_1/checkpoints`` becomes ``logs/version_0/checkpoints`` if the earlier main
+        process had version 0. Any other folder stays as it is.
+        """
+        if version is None or self._version_of_folder() is None:
+            return
+        own_version, name = os.path.split(self._folder)
+        logs = os.path.dirname(own_version)
+        self._callback.dirpath = os.path.join(logs, f"version_{version}", name)
+
+    def _version_of_folder(self) -> int | None:
+        logger = self._trainer.logger
+        if not logger:
+            return None
+        logs = os.path.join(logger.save_dir or self._trainer.default_root_dir, str(logger.name))
+        root, version = os.path.split(os.path.dirname(self._folder))
+        match = re.fullmatch(r"version_(\d{1,9})", version)
+        if not match or os.path.realpath(root) != os.path.realpath(logs):
+            return None
+        return int(match[1])
+
+    def locate(self, listed: FileList) -> dict[str, str]:
+        """Returns this worker's path for each name of a list. In an island, rank 0 calls it."""
+        paths = {}
+        for file in (listed.best, *(file for file, _ in listed.ranking)):
+            paths[file.name] = self._locate(file, self._usual_path())
+        last = self._locate(listed.last, self._usual_path(self._callback.CHECKPOINT_NAME_LAST))
+        paths.setdefault(listed.last.name, last)
+        return paths
+
+    def _locate(self, file: File, usual_path: str) -> str:
+        if not file.name:
+            return ""
+        path = os.path.join(self._folder, *file.name.split("/"))
+        if path in self._listed:
+            return path
+        is_resumed_best = file.name == os.path.basename(self._resumed_best)
+        if is_resumed_best and files.has_stamp(self._resumed_best, file.stamp):
+            return self._resumed_best
+        if self._can_be_of_run(path, file.stamp, usual_path):
+            self._listed.add(path)
+            return path
+        return os.path.join(self._folder, ELSEWHERE, *file.name.split("/"))
+
+    def _can_be_of_run(self, path: str, stamp: int | None, usual_path: str) -> bool:
+        """Returns whether the callback could have chosen a path, and no other file is there."""
+        if VARIABLE_PARTS.sub("", path) != VARIABLE_PARTS.sub("", usual_path):
+            return False
+        if not files.is_inside(self._folder, path):
+            return False
+        return not files.exists(path) or files.has_stamp(path, stamp)
+
+    def adopt(self, listed: FileList, paths: dict[str, str]) -> None:
+        """Gives the callback a list, whose names :meth:`locate` has turned into ``paths``."""
+        ranking = [(file, score) for file, score in listed.ranking if file.name]
+        scores = {paths[file.name]: torch.tensor(float(score)) for file, score in ranking}
+        named = (listed.best, listed.last, *(file for file, _ in ranking))
+        self._adopted_stamps = {paths[file.name]: file.stamp for file in named}
+
+        callback = self._callback
+        callback.best_model_path = paths[listed.best.name]
+        callback.last_model_path = paths[listed.last.name]
+        callback.best_k_models = scores
+        callback.best_model_score = next(iter(scores.values()), None)
+        internals.forget_last_saved_step(callback)
+        if scores:
+            worst = list(scores)[-1]
+            callback.kth_best_model_path = worst
+            callback.kth_value = scores[worst]
