@@ -13,6 +13,16 @@ internal readonly record struct FinalId(uint Nonce, double Amount, int Workers, 
     /// <summary>The place of the model in the order, for example against one that a disconnected group has saved.</summary>
     public ModelProgress Progress => new(IsComplete, Amount, Workers);
 
+    public static FinalId From(Schema.FinalId? fields)
+    {
+        if (fields is null || fields.Nonce == 0)
+            return default;
+        return new FinalId(fields.Nonce, Untrusted.Amount(fields.Amount), Untrusted.Number(fields.Workers), fields.IsComplete);
+    }
+
+    public Schema.FinalId? ToSchema() =>
+        Nonce == 0 ? null : new Schema.FinalId { Nonce = Nonce, Amount = Amount, Workers = Workers, IsComplete = IsComplete };
+
     public static FinalId Read(ref WireReader reader)
     {
         uint nonce = (uint)reader.Number(uint.MaxValue);

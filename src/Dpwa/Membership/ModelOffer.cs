@@ -21,6 +21,17 @@ internal readonly record struct ModelOffer(byte Run, long ContainedSteps, FinalI
     /// <summary>The place of the model among those that are in training. An interrupted mean wins a tie.</summary>
     public ModelProgress Progress => new(IsComplete: false, ContainedSteps, MergedWorkers: Revision);
 
+    public static ModelOffer From(Schema.ModelOffer? fields)
+    {
+        if (fields is null)
+            return default;
+        byte run = (byte)Untrusted.Number(fields.Run, byte.MaxValue);
+        return new ModelOffer(run, Untrusted.Number(fields.ContainedSteps), FinalId.From(fields.Final), Untrusted.Number(fields.Revision));
+    }
+
+    public Schema.ModelOffer ToSchema() =>
+        new() { Run = Run, ContainedSteps = ContainedSteps, Final = Final.ToSchema(), Revision = Revision };
+
     public static ModelOffer Read(ref WireReader reader) =>
         new(reader.Fixed<byte>(), reader.Number(long.MaxValue), FinalId.Read(ref reader), (int)reader.Number(int.MaxValue));
 

@@ -10,17 +10,13 @@ internal readonly record struct Greeting(string Name, double Clock = 0) : IMessa
 
     public MessageType Type => MessageType.Greeting;
 
-    public static Greeting Read(ICall call)
+    public static Greeting Read(ICall call) => call.Read(Schema.Greeting.Parser, From);
+
+    public static Greeting From(Schema.Greeting fields)
     {
-        WireReader fields = call.Message.Fields;
-        var greeting = new Greeting(fields.Text(), fields.Fixed<double>());
-        fields.Require(double.IsFinite(greeting.Clock));
-        return call.Valid(greeting, fields);
+        Untrusted.Require(double.IsFinite(fields.Clock));
+        return new Greeting(Untrusted.Text(fields.Name), fields.Clock);
     }
 
-    public void Write(ref WireWriter writer)
-    {
-        writer.Text(Name);
-        writer.Fixed(Clock);
-    }
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.Greeting { Name = Name, Clock = Clock });
 }

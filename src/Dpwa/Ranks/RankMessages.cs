@@ -65,23 +65,25 @@ internal readonly record struct RankRequest(RankAction Action, int? Rank = null,
     /// <summary>Reads the request of a call. Returns null if it is invalid for this number of workers.</summary>
     public static RankRequest? TryRead(ICall call, int workers)
     {
-        WireReader fields = call.Message.Fields;
-        var action = (RankAction)fields.Number((long)RankAction.Stop);
-
-        // The wire has no negative numbers, so it carries the rank plus one, and 0 for any rank.
-        int rank = (int)fields.Number(workers) - 1;
-        var request = new RankRequest(action, rank < 0 ? null : rank, fields.Fixed<ulong>(), fields.Text());
-        fields.Require(TextRules.Run(request.Run) is null);
-        fields.Require(request.Rank is not null || action <= RankAction.Acquire);
-        return fields.IsComplete ? request : null;
+        if (!Protobuf.TryDecode(call.Message.Fields.Rest, Schema.RankRequest.Parser, From, out RankRequest request))
+            return null;
+        return request.Rank >= workers ? null : request;
     }
 
     public void Write(ref WireWriter writer)
     {
-        writer.Number((long)Action);
-        writer.Number(Rank + 1 ?? 0);
-        writer.Fixed(Lease);
-        writer.Text(Run);
+        var fields = new Schema.RankRequest { Action = (Schema.RankAction)Action, Lease = Lease, Run = Run };
+        if (Rank is { } rank)
+            fields.Rank = rank;
+        writer.Message(fields);
+    }
+
+    private static RankRequest From(Schema.RankRequest fields)
+    {
+        var action = (RankAction)Untrusted.Known(fields.Action);
+        Untrusted.Require(TextRules.Run(fields.Run) is null);
+        Untrusted.Require(fields.HasRank || action <= RankAction.Acquire);
+        return new RankRequest(action, fields.HasRank ? Untrusted.Number(fields.Rank) : null, fields.Lease, fields.Run);
     }
 }
 
@@ -112,38 +114,31 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
     public bool IsFromRelay { get; init; }
 
     /// <summary>Reads untrusted fields. Returns null if they are invalid.</summary>
-    public static RankAnswer? TryRead(WireReader reader)
+    public static RankAnswer? TryRead(WireReader reader) => Protobuf.TryDecode(reader.Rest, Schema.RankAnswer.Parser, From);
+
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.RankAnswer
     {
-        var verdict = (RankVerdict)reader.Number((long)RankVerdict.Occupied);
-        var answer = new RankAnswer(verdict, (int)reader.Number(WorkerNames.MaxWorkers - 1), reader.Fixed<ulong>())
+        Verdict = (Schema.RankVerdict)Verdict,
+        Rank = Rank,
+        Lease = Lease,
+        HasStarted = HasStarted,
+        IsGathering = IsGathering,
+        HasModel = HasModel,
+        Occupant = Occupant,
+        Held = { Held },
+    });
+
+    private static RankAnswer From(Schema.RankAnswer fields)
+    {
+        var verdict = (RankVerdict)Untrusted.Known(fields.Verdict);
+        Untrusted.Require(fields.Held.Count <= WorkerNames.MaxWorkers);
+        return new RankAnswer(verdict, Untrusted.Number(fields.Rank, WorkerNames.MaxWorkers - 1), fields.Lease)
         {
-            HasStarted = reader.Flag(),
-            IsGathering = reader.Flag(),
-            HasModel = reader.Flag(),
-            Occupant = reader.Text(),
-            Held = new bool[reader.Number(WorkerNames.MaxWorkers)],
+            HasStarted = fields.HasStarted,
+            IsGathering = fields.IsGathering,
+            HasModel = fields.HasModel,
+            Occupant = Untrusted.Text(fields.Occupant),
+            Held = [.. fields.Held],
         };
-        ReadOnlySpan<byte> bits = reader.Take((answer.Held.Length + 7) / 8);
-        if (!reader.IsComplete)
-            return null;
-        for (int rank = 0; rank < answer.Held.Length; rank++)
-            answer.Held[rank] = (bits[rank / 8] & (1 << (rank % 8))) != 0;
-        return answer;
-    }
-
-    public void Write(ref WireWriter writer)
-    {
-        writer.Number((long)Verdict);
-        writer.Number(Rank);
-        writer.Fixed(Lease);
-        writer.Flag(HasStarted);
-        writer.Flag(IsGathering);
-        writer.Flag(HasModel);
-        writer.Text(Occupant);
-        writer.Number(Held.Length);
-
-        // Each rank takes one bit, starting with the least significant.
-        foreach (bool[] eight in Held.Chunk(8))
-            writer.Fixed((byte)eight.Select((isHeld, bit) => isHeld ? 1 << bit : 0).Sum());
     }
 }

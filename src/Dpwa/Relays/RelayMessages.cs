@@ -9,13 +9,11 @@ namespace Dpwa.Relays;
 /// <param name="Peer">The name of the other end. In a request, an empty one accepts the oldest call for the sender.</param>
 internal readonly record struct CircuitMessage(MessageType Type, string Peer) : IMessage
 {
-    public static CircuitMessage Read(ICall call)
-    {
-        WireReader fields = call.Message.Fields;
-        return call.Valid(new CircuitMessage(call.Message.Type, fields.Text()), fields);
-    }
+    public static CircuitMessage Read(ICall call) => new(call.Message.Type, call.Read(Schema.Circuit.Parser, PeerOf));
 
-    public void Write(ref WireWriter writer) => writer.Text(Peer);
+    public static string PeerOf(Schema.Circuit fields) => Untrusted.Text(fields.Peer);
+
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.Circuit { Peer = Peer });
 }
 
 /// <summary>Asks a relay whether workers call the sender. If none does, the relay holds the request for a part of the timeout.</summary>
@@ -28,19 +26,19 @@ internal readonly record struct CallsRequest(TimeSpan Timeout, ModelOffer Offer,
 
     public MessageType Type => MessageType.CallsRequest;
 
-    public static CallsRequest Read(ICall call)
-    {
-        WireReader fields = call.Message.Fields;
-        var timeout = TimeSpan.FromMilliseconds(fields.Number(MaxMilliseconds));
-        var request = new CallsRequest(timeout, ModelOffer.Read(ref fields), fields.Flag());
-        return call.Valid(request, fields);
-    }
+    public static CallsRequest Read(ICall call) => call.Read(Schema.CallsRequest.Parser, From);
 
-    public void Write(ref WireWriter writer)
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.CallsRequest
     {
-        writer.Number(Math.Min((long)Timeout.TotalMilliseconds, MaxMilliseconds));
-        Offer.Write(ref writer);
-        writer.Flag(ContinuesRun);
+        TimeoutMs = Math.Min((long)Timeout.TotalMilliseconds, MaxMilliseconds),
+        Offer = Offer.ToSchema(),
+        ContinuesRun = ContinuesRun,
+    });
+
+    private static CallsRequest From(Schema.CallsRequest fields)
+    {
+        var timeout = TimeSpan.FromMilliseconds(Untrusted.Number(fields.TimeoutMs, MaxMilliseconds));
+        return new CallsRequest(timeout, ModelOffer.From(fields.Offer), fields.ContinuesRun);
     }
 }
 
@@ -56,21 +54,20 @@ internal readonly record struct Calls(uint Count, ulong EndedBy, ModelOffer? Sav
 
     public MessageType Type => MessageType.Calls;
 
-    public static Calls Read(ICall call)
-    {
-        WireReader fields = call.Message.Fields;
-        Calls calls = new((uint)fields.Number(uint.MaxValue), fields.Fixed<ulong>(), fields.Flag() ? ModelOffer.Read(ref fields) : null);
-        calls = calls with { IsSuspended = fields.Flag(), IsSavedBest = fields.Flag() };
-        return call.Valid(calls, fields);
-    }
+    public static Calls Read(ICall call) => call.Read(Schema.Calls.Parser, From);
 
-    public void Write(ref WireWriter writer)
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.Calls
     {
-        writer.Number(Count);
-        writer.Fixed(EndedBy);
-        writer.Flag(Saved is not null);
-        Saved?.Write(ref writer);
-        writer.Flag(IsSuspended);
-        writer.Flag(IsSavedBest);
+        Count = Count,
+        EndedBy = EndedBy,
+        Saved = Saved?.ToSchema(),
+        IsSuspended = IsSuspended,
+        IsSavedBest = IsSavedBest,
+    });
+
+    private static Calls From(Schema.Calls fields)
+    {
+        ModelOffer? saved = fields.Saved is null ? null : ModelOffer.From(fields.Saved);
+        return new Calls(fields.Count, fields.EndedBy, saved, fields.IsSuspended) { IsSavedBest = fields.IsSavedBest };
     }
 }

@@ -36,7 +36,9 @@ internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress addre
         duplex.Dispose();
         if (greeting.Cluster != endpoint.Cluster)
             throw new TransportException(new Failure(FailureKind.OtherCluster, $"{address} belongs to a different cluster"));
-        return new WireReader(fields).Text();
+        if (!Protobuf.TryDecode(fields, Schema.Greeting.Parser, Greeting.From, out Greeting answer))
+            throw new TransportException(new Failure(FailureKind.Protocol, $"{address} sent an invalid Greeting message"));
+        return answer.Name;
     }
 
     /// <summary>Asks the relay for a connection to a worker or, without a name, to whoever calls this one.</summary>
@@ -56,8 +58,8 @@ internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress addre
     {
         var request = new CircuitMessage(MessageType.CircuitRequest, peer);
         (IDuplex duplex, Envelope answer, byte[] fields) = await CallAsync(relay, envelope, request).ConfigureAwait(false);
-        if (answer.Type == MessageType.Circuit)
-            return new RelayedDuplex(duplex, new WireReader(fields).Text(), duplex.Dispose);
+        if (answer.Type == MessageType.Circuit && Protobuf.TryDecode(fields, Schema.Circuit.Parser, CircuitMessage.PeerOf) is { } other)
+            return new RelayedDuplex(duplex, other, duplex.Dispose);
 
         duplex.Dispose();
         var failure = new Failure(FailureKind.NoRoute, $"{peer} is not connected to the {AsRelay}");

@@ -46,7 +46,18 @@ internal static class CallExtensions
         /// <summary>Returns a message that has been read from the peer's fields, unless one was invalid or bytes are left.</summary>
         /// <exception cref="TransportException">The message is invalid, and the connection has been aborted.</exception>
         public T Valid<T>(T message, in WireReader fields) =>
-            fields.IsComplete ? message : throw call.Violation($"sent an invalid {call.Message.Type} message");
+            fields.IsComplete ? message : throw call.InvalidMessage();
+
+        /// <summary>Parses the peer's fields, and converts them with a function that checks them with <see cref="Untrusted"/>.</summary>
+        /// <exception cref="TransportException">The message is invalid, and the connection has been aborted.</exception>
+        public T Read<TSchema, T>(Google.Protobuf.MessageParser<TSchema> parser, Func<TSchema, T> convert)
+            where TSchema : Google.Protobuf.IMessage<TSchema> => call.ReadBody(call.Message.Fields.Rest, parser, convert);
+
+        /// <summary>Does the same for a body, whose size <see cref="SmallCalls"/> has limited.</summary>
+        /// <exception cref="TransportException">The body is invalid, and the connection has been aborted.</exception>
+        public T ReadBody<TSchema, T>(ReadOnlySpan<byte> body, Google.Protobuf.MessageParser<TSchema> parser, Func<TSchema, T> convert)
+            where TSchema : Google.Protobuf.IMessage<TSchema> =>
+            Protobuf.TryDecode(body, parser, convert, out T? value) ? value : throw call.InvalidMessage();
 
         /// <summary>Answers the peer's request with a message that has no fields.</summary>
         public void Answer(MessageType type) => call.Answer(new RawMessage(type));
@@ -87,5 +98,7 @@ internal static class CallExtensions
 
         /// <summary>Ends the connection because the peer has violated the protocol, and returns the exception to throw.</summary>
         public TransportException Violation(string what) => call.Abort(new(FailureKind.Protocol, $"{call.PeerName} {what}"));
+
+        private TransportException InvalidMessage() => call.Violation($"sent an invalid {call.Message.Type} message");
     }
 }

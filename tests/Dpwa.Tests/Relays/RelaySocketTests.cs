@@ -72,8 +72,7 @@ public sealed class RelaySocketTests : IAsyncDisposable
         await using var stranger = new SocketHost(
             _options, other is null ? null : new WorkerIdentity("w2", other.Certificate.TargetCertificate, Identities.Of("w2").Authority));
         using IDuplex duplex = await stranger.ConnectAsync(_address);
-        duplex.Post(
-            Frames.With(WireMessage.Bytes(NameHash.Of("w1")), Frames.Request(MessageType.CircuitRequest, "w2", _options.Cluster)));
+        duplex.Post(Frames.With(Proto.Text(1, "w1"), Frames.Request(MessageType.CircuitRequest, "w2", _options.Cluster)));
         byte[] answer = new byte[Envelope.Size];
         await duplex.MoveAsync(default, answer);
 

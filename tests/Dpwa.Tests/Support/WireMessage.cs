@@ -62,8 +62,7 @@ internal readonly record struct WireMessage
         MessageType.Offer or MessageType.Acceptance or MessageType.Snapshot => 2,
         MessageType.StreamRequest or MessageType.ExperimentRequest => 2,
         MessageType.Ping => 1,
-        MessageType.AddressRequest or MessageType.CircuitRequest => 8,
-        MessageType.RankRequest => 10,
+        MessageType.AddressRequest => 8,
         MessageType.StatusRequest => 17,
         MessageType.Fetch => 26,
         _ => 0,
@@ -142,7 +141,7 @@ internal readonly record struct WireMessage
         byte[] content = [.. runHeader, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];
         byte[] envelope =
         [
-            .. "DPWA"u8, 28, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
+            .. "DPWA"u8, 29, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
             (byte)runHeader.Length, .. Bytes((ushort)content.Length),
             .. Bytes(Cluster), .. Bytes(Sender), .. Bytes(Receiver), .. Bytes(Incarnation), .. Bytes(Request), .. Bytes(BodyLength),
         ];

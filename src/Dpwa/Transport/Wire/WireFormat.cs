@@ -43,6 +43,14 @@ internal ref struct WireWriter(Span<byte> destination)
         Length += bytes.Length;
     }
 
+    /// <summary>Returns the next bytes, which the caller must fill.</summary>
+    public Span<byte> Reserve(int length)
+    {
+        Span<byte> reserved = _destination.Slice(Length, length);
+        Length += length;
+        return reserved;
+    }
+
     /// <summary>Writes the length of a string in bytes, and its UTF-8.</summary>
     public void Text(string text)
     {

@@ -61,7 +61,8 @@ public class HonestClientTests
     {
         await using var worker = new AttackedWorker();
         (WireMessage header, _) = await Ask(worker, Request(MessageType.GreetingRequest));
-        Assert.Equal((MessageType.Greeting, "w1", 0UL), (header.Type, new WireReader(header.Rest).Text(), header.Fingerprint));
+        string name = Schema.Greeting.Parser.ParseFrom(header.Rest).Name;
+        Assert.Equal((MessageType.Greeting, "w1", 0UL), (header.Type, name, header.Fingerprint));
     }
 
     [Theory]

@@ -14,6 +14,7 @@ using Dpwa.StateTransfer;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Streams;
 using Dpwa.Transport.Wire;
+using static Dpwa.Tests.Support.Proto;
 using static Dpwa.Tests.Support.WireMessage;
 
 namespace Dpwa.Tests.Transport.Wire;
@@ -108,20 +109,30 @@ internal static class GoldenFrames
         new("blocks", Answering, new RawMessage(MessageType.Blocks), Body: [0]),
         new("address-request", Asking, new AddressRequest(0x3132333435363738), Bytes(0x3132333435363738)),
         new("addresses", Answering, new RawMessage(MessageType.Addresses)),
-        new("rank-request", Asking, new RankRequest(RankAction.Run, Rank: 2, Lease, "a"), [3, 3, .. Bytes(Lease), 1, .. "a"u8]),
+        new(
+            "rank-request",
+            Asking,
+            new RankRequest(RankAction.Run, Rank: 2, Lease, "a"),
+            Fields(Number(1, 3), Number(2, 2), Fixed(3, Lease), Text(4, "a"))),
         new(
             "rank",
             Answering,
             new RankAnswer(RankVerdict.Granted, Rank: 2, Lease) { HasStarted = true, Held = [true, false, true] },
-            [0, 2, .. Bytes(Lease), 1, 0, 0, 0, 3, 0b101]),
-        new("circuit-request", Asking, new CircuitMessage(MessageType.CircuitRequest, "w3"), [2, .. "w3"u8]),
-        new("circuit", Answering, new CircuitMessage(MessageType.Circuit, "w3"), [2, .. "w3"u8]),
-        new("calls-request", Asking, new CallsRequest(TimeSpan.FromMilliseconds(2500), new(Run: 1, ContainedSteps: 5)),
-            [0xC4, 0x13, 1, 5, 0, 0, 0]),
-        new("calls", Answering, new Calls(Count: 2, EndedBy: 0, Saved: new(Run: 1, ContainedSteps: 4)),
-            [2, .. Bytes(0L), 1, 1, 4, 0, 0, 0, 0]),
+            Fields(Number(2, 2), Fixed(3, Lease), Number(4, 1), Nested(8, [1, 0, 1]))),
+        new("circuit-request", Asking, new CircuitMessage(MessageType.CircuitRequest, "w3"), Text(1, "w3")),
+        new("circuit", Answering, new CircuitMessage(MessageType.Circuit, "w3"), Text(1, "w3")),
+        new(
+            "calls-request",
+            Asking,
+            new CallsRequest(TimeSpan.FromMilliseconds(2500), new(Run: 1, ContainedSteps: 5)),
+            Fields(Number(1, 2500), Nested(2, Number(1, 1), Number(2, 5)))),
+        new(
+            "calls",
+            Answering,
+            new Calls(Count: 2, EndedBy: 0, Saved: new(Run: 1, ContainedSteps: 4)),
+            Fields(Number(1, 2), Nested(3, Number(1, 1), Number(2, 4)))),
         new("greeting-request", Asking with { Receiver = 0, Fingerprint = 0 }, Greeting.Request),
-        new("greeting", Answering, new Greeting("w2", Clock: 4), [2, .. "w2"u8, .. Bytes(4.0)]),
+        new("greeting", Answering, new Greeting("w2", Clock: 4), Fields(Text(1, "w2"), Fixed(2, 4.0))),
         new("main-state-request", Asking, new RawMessage(MessageType.MainStateRequest, Written), [0, 0, 4, .. Bytes(0.5), 3, 2, .. "{}"u8]),
         new("main-state", Answering, new RawMessage(MessageType.MainState)),
         new("manifest-request", Asking, new RawMessage(MessageType.ManifestRequest)),
@@ -169,8 +180,6 @@ internal static class GoldenFrames
         // A gap of 50 samples in stripe 1, no unsent samples, and request 33 to repeat the gap.
         byte[] gaps = [1, 1, 0, 50, 0, 1, 1, 0, 50, 0, 0, 33];
         return [2, first, second, 0, 1, .. plan, .. Varint(50 * first), .. Varint(50 * second), .. new byte[30], .. tallies, .. gaps];
-
-        static byte[] Varint(int value) => value < 0x80 ? [(byte)value] : [(byte)(value | 0x80), (byte)(value >> 7)];
     }
 
     private static Ledger LedgerOf(string name)
