@@ -1,20 +1,25 @@
-using System.Globalization;
 using Dpwa.Replication;
+using Dpwa.Transport.Wire;
+using Google.Protobuf;
 
 namespace Dpwa.Native;
 
-/// <summary>Converts a worker's state to and from text: the version, the clock, the step and the state of the run.</summary>
+/// <summary>Converts a worker's state to and from the text that a program stores in its own checkpoint.</summary>
 internal static class SavedState
 {
-    private const string Version = "6";
-
-    public static string Write(CheckpointState state) => FormattableString.Invariant($"{Version} {state.Clock} {state.Step} {state.Run}");
+    public static string Write(CheckpointState state) =>
+        Protobuf.EncodeBase64(new Schema.WorkerState { Clock = state.Clock, Step = state.Step, Run = ByteString.FromBase64(state.Run) });
 
     /// <exception cref="ArgumentException">The text is damaged.</exception>
     public static CheckpointState Read(string? text) =>
-        text?.Split(' ') is [Version, var clockText, var stepText, [_, ..] run]
-        && double.TryParse(clockText, CultureInfo.InvariantCulture, out double clock)
-        && long.TryParse(stepText, CultureInfo.InvariantCulture, out long step)
-            ? new(clock, step, run)
-            : throw new ArgumentException("The saved state is corrupted, or was written by a different version of Dpwa.");
+        Protobuf.TryDecodeBase64(text ?? "", Schema.WorkerState.Parser, From)
+        ?? throw new ArgumentException(
+            "Cannot resume the run: the saved state is corrupted, or was written by a version of Dpwa from before protocol version 29. "
+                + "The weights are not affected. To start a new run from them, load only the model from the checkpoint.");
+
+    private static CheckpointState From(Schema.WorkerState fields)
+    {
+        Untrusted.Require(!fields.Run.IsEmpty);
+        return new CheckpointState(fields.Clock, fields.Step, fields.Run.ToBase64());
+    }
 }

@@ -133,6 +133,7 @@ public sealed class ParameterLayout
     internal long Offset(int index) => _offsets[index];
 
     /// <summary>Returns the layout as UTF-8, with a line for each tensor; see <see cref="TensorInfo.ToString"/>.</summary>
+    /// <remarks>The text must never change, because checkpoints and kept runs store its hash.</remarks>
     internal byte[] Encode() => Encoding.UTF8.GetBytes(string.Join('\n', Tensors.Select(tensor => tensor.ToString().Replace('\n', ' '))));
 
     /// <summary>Describes the first difference to the result of another layout's <see cref="Encode"/>; null if there is none.</summary>

@@ -129,11 +129,15 @@ internal sealed class PullCommand : DpwaCommand
             Response<Manifest> response = await reader.DescribeAsync();
             if (response.Failure.Kind == FailureKind.Busy)
                 why = "the relay is replacing its copy. Try again in a moment.";
-            if (response.Value is { } manifest && manifest.Offer.Supersedes(best?.Manifest.Offer ?? default))
+            if (response.Value is { } manifest && IsBetter(manifest, best?.Manifest))
                 best = (reader, manifest);
             return response.IsSuccess;
         }
     }
+
+    /// <summary>Weights of unknown progress are better than none, but any model that has been trained is better still.</summary>
+    private static bool IsBetter(Manifest manifest, Manifest? best) =>
+        manifest.IsWeightsOnly ? best is null : manifest.Offer.Supersedes(best?.Offer ?? default);
 
     private static string NameOf(ModelReader reader) => reader.Source == Relay.Name ? "the relay" : reader.Source;
 

@@ -152,6 +152,20 @@ internal sealed class CheckpointFile : IDisposable
         }
     }
 
+    /// <summary>Returns a layout with the tensors of the file. It takes them all for parameters, because the format has no roles.</summary>
+    /// <exception cref="DpwaCheckpointException">They cannot be exchanged, for example because one has integers.</exception>
+    public ParameterLayout Layout()
+    {
+        try
+        {
+            return new ParameterLayout(Tensors.Select(tensor => tensor.ToParameter()).SelectMany(ParameterLayout.Split));
+        }
+        catch (ArgumentException e)
+        {
+            throw new DpwaCheckpointException($"The checkpoint '{_path}' has no usable model: {UntrustedText.Printable(e.Message)}", e);
+        }
+    }
+
     /// <summary>Adds a reason to reject the file, as the end of a sentence.</summary>
     public void Refuse(string problem) => _problems.Add(problem);
 

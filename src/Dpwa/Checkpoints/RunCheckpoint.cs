@@ -1,4 +1,3 @@
-using System.Buffers.Text;
 using Dpwa.Join;
 using Dpwa.Progress;
 using Dpwa.Replication;
@@ -30,7 +29,11 @@ internal static class RunCheckpoint
         if (state.Problem() is { } problem)
             return problem;
         if (state.Run.Length > 0 && TryDecode(state.Run) is null)
-            return "its run state is corrupted, or from another version of Dpwa";
+        {
+            return "its run state is corrupted, or was written by a version of Dpwa from before protocol version 29. You can still "
+                + "start a new run from its weights, with DpwaCheckpoint.LoadWeights or TorchCheckpoint.LoadWeights";
+        }
+
         return null;
     }
 
@@ -50,25 +53,21 @@ internal static class RunCheckpoint
     public static FoundCheckpoint? Describe(string name, CheckpointState? state) =>
         TryDecode(state?.Run ?? "") is { } saved ? new FoundCheckpoint(name, saved.Source, saved.Ledger.ContainedSteps) : null;
 
-    private static string Encode(Contents contents)
+    private static string Encode(Contents contents) => Protobuf.EncodeBase64(new Schema.RunCheckpoint
     {
-        const int roomForSource = 16;
-        byte[] bytes = new byte[roomForSource + LedgerFormat.MaxBytes(contents.Ledger)];
-        var writer = new WireWriter(bytes);
-        writer.Fixed(contents.Source.Scope);
-        writer.Fixed(contents.Source.Training);
-        writer.Fixed(contents.Source.Rank);
-        LedgerFormat.Write(ref writer, contents.Ledger);
-        return Convert.ToBase64String([.. bytes.AsSpan(0, writer.Length), .. contents.Run.Encode()]);
-    }
+        Scope = contents.Source.Scope,
+        Training = contents.Source.Training,
+        Rank = contents.Source.Rank,
+        Ledger = contents.Ledger.ToSchema(),
+        Run = contents.Run.ToSchema(),
+    });
 
-    private static Contents? TryDecode(string text)
+    private static Contents? TryDecode(string text) => Protobuf.TryDecodeBase64(text, Schema.RunCheckpoint.Parser, From);
+
+    private static Contents From(Schema.RunCheckpoint fields)
     {
-        var reader = new WireReader(Base64.IsValid(text) ? Convert.FromBase64String(text) : []);
-        var source = new CheckpointSource(reader.Fixed<ulong>(), reader.Fixed<byte>(), reader.Fixed<int>());
-        var ledger = new Ledger();
-        LedgerFormat.Read(ref reader, ledger);
-        return RunDescription.TryRead(reader) is { } run ? new Contents(source, ledger, run) : null;
+        var source = new CheckpointSource(fields.Scope, (byte)Untrusted.Number(fields.Training, byte.MaxValue), fields.Rank);
+        return new Contents(source, LedgerSchema.From(fields.Ledger), RunDescription.From(fields.Run));
     }
 
     private sealed record Contents(CheckpointSource Source, Ledger Ledger, RunDescription Run);

@@ -52,6 +52,20 @@ internal sealed record StoredTensor(string Name, StoredType Type, ImmutableArray
         return new StoredTensor(tensor.Name, (StoredType)type, [.. tensor.Shape]);
     }
 
+    /// <exception cref="ArgumentException">Workers do not exchange its type.</exception>
+    public TensorInfo ToParameter()
+    {
+        ElementType type = Type switch
+        {
+            StoredType.F16 => ElementType.Float16,
+            StoredType.BF16 => ElementType.BFloat16,
+            StoredType.F32 => ElementType.Float32,
+            StoredType.F64 => ElementType.Float64,
+            _ => throw new ArgumentException($"Tensor '{Name}' has elements of type {Type}."),
+        };
+        return new TensorInfo(Name, Shape, type, TensorRole.Parameter);
+    }
+
     public bool Equals(StoredTensor? other) => other is not null && ToString() == other.ToString();
 
     public override int GetHashCode() => Name.GetHashCode(StringComparison.Ordinal);

@@ -13,13 +13,10 @@ internal readonly record struct AddressRequest(ulong ListHash) : IMessage
 {
     public MessageType Type => MessageType.AddressRequest;
 
-    public static AddressRequest Read(ICall call)
-    {
-        WireReader fields = call.Message.Fields;
-        return call.Valid(new AddressRequest(fields.Fixed<ulong>()), fields);
-    }
+    public static AddressRequest Read(ICall call) =>
+        call.Read(Schema.AddressRequest.Parser, static fields => new AddressRequest(fields.ListHash));
 
-    public void Write(ref WireWriter writer) => writer.Fixed(ListHash);
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.AddressRequest { ListHash = ListHash });
 }
 
 /// <summary>

@@ -1,37 +1,45 @@
-using System.Globalization;
-using System.Text;
+using System.Net;
 using Dpwa.Configuration;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Discovery;
 
-/// <summary>The addresses that a worker tells its peers, as text with a line <c>NAME HOST PORT</c> for each worker.</summary>
+/// <summary>Encodes and decodes the addresses that a worker tells its peers.</summary>
 internal static class AddressList
 {
-    private const int MaxLine = 5 + 255 + 5 + 3;
+    /// <summary>The longest address has about 270 bytes. The rest is room for the fields of later versions.</summary>
+    private const int MaxBytesPerWorker = 1024;
 
-    public static int MaxBytes(int workers) => workers * MaxLine;
+    public static int MaxBytes(int workers) => workers * MaxBytesPerWorker;
 
     /// <summary>Returns the list of the workers whose address is known.</summary>
-    public static byte[] Encode(IEnumerable<WorkerAddress> addresses) => Encoding.UTF8.GetBytes(string.Concat(
-        from worker in addresses
-        where worker is { HasAddress: true, Port: > 0 }
-        select string.Create(CultureInfo.InvariantCulture, $"{worker.Name} {worker.Host} {worker.Port}\n")));
+    public static byte[] Encode(IEnumerable<WorkerAddress> addresses)
+    {
+        IEnumerable<Schema.WorkerAddress> known =
+            from worker in addresses
+            where worker is { HasAddress: true, Port: > 0 }
+            select new Schema.WorkerAddress { Name = worker.Name, Host = worker.Host, Port = worker.Port };
+        return Protobuf.Encode(new Schema.AddressList { Workers = { known } });
+    }
 
     /// <summary>
-    /// Parses an untrusted list. Returns null if a line is invalid, repeats a worker, or has a name other than w1 to wN.
+    /// Parses an untrusted list. Returns null if an address is invalid, repeats a worker, or has a name other than w1 to wN.
     /// </summary>
-    public static IReadOnlyList<WorkerAddress>? TryDecode(ReadOnlySpan<byte> bytes, int workers)
+    public static IReadOnlyList<WorkerAddress>? TryDecode(ReadOnlySpan<byte> bytes, int workers) =>
+        Protobuf.TryDecode(bytes, Schema.AddressList.Parser, list => From(list, workers));
+
+    private static List<WorkerAddress> From(Schema.AddressList list, int workers)
     {
-        var addresses = new Dictionary<string, WorkerAddress>(StringComparer.Ordinal);
-        foreach (string line in Encoding.UTF8.GetString(bytes).Split('\n', StringSplitOptions.RemoveEmptyEntries))
+        HashSet<string> names = [];
+        List<WorkerAddress> addresses = [];
+        foreach (Schema.WorkerAddress worker in list.Workers)
         {
-            WorkerAddress? worker = IDiscovery.Parse(line.Split(' '));
-            if (worker is null || WorkerNames.IndexOf(worker.Name, workers) is null)
-                return null;
-            if (!addresses.TryAdd(worker.Name, worker))
-                return null;
+            Untrusted.Require(WorkerNames.IndexOf(worker.Name, workers) is not null);
+            Untrusted.Require(names.Add(worker.Name));
+            Untrusted.Require(TextRules.Host(worker.Host) is null && worker.Port is > 0 and <= IPEndPoint.MaxPort);
+            addresses.Add(new WorkerAddress(worker.Name, worker.Host, worker.Port));
         }
 
-        return [.. addresses.Values];
+        return addresses;
     }
 }

@@ -1,5 +1,4 @@
 using System.Numerics.Tensors;
-using System.Runtime.InteropServices;
 using Dpwa.Progress;
 using Dpwa.Reconciliation;
 using Dpwa.Replication;
@@ -35,24 +34,21 @@ internal sealed record ModelProfile(ModelInfo Info, Ledger Ledger, bool HasResid
         return new(info, ledger, hasResidual, ModelDistance.Between(model, model).OwnSize, sketch);
     }
 
-    public static ModelProfile Read(ICall call)
+    public static ModelProfile Read(ICall call) => call.Read(Schema.Profile.Parser, fields =>
     {
-        WireReader fields = call.Message.Fields;
-        var ledger = new Ledger();
-        var profile = new ModelProfile(
-            ModelInfo.Read(call, ref fields, ledger), ledger, fields.Flag(), fields.Fixed<double>(),
-            [.. MemoryMarshal.Cast<byte, float>(fields.Take(sizeof(float) * SketchLength))]);
-        fields.Require(profile.Size >= 0);
-        return call.Valid(profile, fields);
-    }
+        Untrusted.Require(fields is { Size: >= 0, Sketch.Count: SketchLength });
+        var info = ModelInfo.From(fields.Model, call.Message);
+        return new ModelProfile(info, LedgerSchema.From(fields.Ledger), fields.HasResidual, fields.Size, [.. fields.Sketch]);
+    });
 
-    public void Write(ref WireWriter writer)
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.Profile
     {
-        Info.Write(ref writer, Ledger);
-        writer.Flag(HasResidual);
-        writer.Fixed(Size);
-        writer.Bytes(MemoryMarshal.AsBytes(Sketch.AsSpan()));
-    }
+        Model = Info.ToSchema(),
+        Ledger = Ledger.ToSchema(),
+        HasResidual = HasResidual,
+        Size = Size,
+        Sketch = { Sketch },
+    });
 
     /// <summary>Estimates the distance of a peer's model. The sketches lack running statistics, but the norms include them.</summary>
     public ModelDistance DistanceTo(ModelProfile peer)
@@ -80,22 +76,21 @@ internal readonly record struct BlocksRequest(ulong Sequence, bool IsResidual, i
     /// <summary>Whether the residual is quantized more finely, because it is subtracted from a copy instead of being averaged.</summary>
     public bool IsFine { get; init; }
 
-    public static BlocksRequest Read(ICall call, int blocks)
+    public static BlocksRequest Read(ICall call, int blocks) => call.Read(Schema.BlocksRequest.Parser, fields =>
     {
-        WireReader fields = call.Message.Fields;
-        var request = new BlocksRequest(
-            fields.Fixed<ulong>(), fields.Flag(), (int)fields.Number(blocks), (int)fields.Number(blocks), (int)fields.Number(MaxBytes));
-        fields.Require(request.End - request.First is > 0 and <= MaxBlocks && request.Bytes > 0);
-        return call.Valid(request with { IsFine = fields.Flag() }, fields);
-    }
+        int first = Untrusted.Number(fields.First, blocks);
+        int end = Untrusted.Number(fields.End, blocks);
+        Untrusted.Require(end - first is > 0 and <= MaxBlocks && fields.MaxBytes is > 0 and <= MaxBytes);
+        return new BlocksRequest(fields.Sequence, fields.IsResidual, first, end, fields.MaxBytes) { IsFine = fields.IsFine };
+    });
 
-    public void Write(ref WireWriter writer)
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.BlocksRequest
     {
-        writer.Fixed(Sequence);
-        writer.Flag(IsResidual);
-        writer.Number(First);
-        writer.Number(End);
-        writer.Number(Bytes);
-        writer.Flag(IsFine);
-    }
+        Sequence = Sequence,
+        IsResidual = IsResidual,
+        First = First,
+        End = End,
+        MaxBytes = Bytes,
+        IsFine = IsFine,
+    });
 }

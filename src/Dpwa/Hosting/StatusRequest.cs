@@ -14,16 +14,9 @@ internal readonly record struct StatusRequest(ulong After = 0, bool WithSketch =
     /// <summary>Returns the maximum size of a status in a cluster, in bytes.</summary>
     public static long MaxBytes(DpwaOptions options) => WorkerStatus.MaxBytes(options.Discovery?.Gossip ?? options.Workers.Count);
 
-    public static StatusRequest Read(ICall call)
-    {
-        WireReader fields = call.Message.Fields;
-        return call.Valid(new StatusRequest(fields.Fixed<ulong>(), fields.Flag(), fields.Fixed<ulong>()), fields);
-    }
+    public static StatusRequest Read(ICall call) =>
+        call.Read(Schema.StatusRequest.Parser, static fields => new StatusRequest(fields.After, fields.WithSketch, fields.Subject));
 
-    public void Write(ref WireWriter writer)
-    {
-        writer.Fixed(After);
-        writer.Flag(WithSketch);
-        writer.Fixed(Subject);
-    }
+    public void Write(ref WireWriter writer) =>
+        writer.Message(new Schema.StatusRequest { After = After, WithSketch = WithSketch, Subject = Subject });
 }

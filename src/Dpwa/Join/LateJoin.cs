@@ -155,6 +155,8 @@ internal sealed class LateJoin(
         (Failure failure, Manifest? manifest) = await Manifest.FetchAsync(transport, relay).ConfigureAwait(false);
         if (manifest is null)
             return source.Failed(failure);
+        if (manifest.IsWeightsOnly)
+            return source with { Refusal = Manifest.WhyWeightsOnly };
 
         // The run of live workers is entered with a copy, because their manifests are newer than the relay's.
         Compatibility verdict = manifest.IsOrphaned ? admission.Admit(manifest) : admission.Check(manifest);

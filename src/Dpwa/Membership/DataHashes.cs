@@ -5,6 +5,10 @@ namespace Dpwa.Membership;
 /// <param name="Values">A hash of their values.</param>
 internal readonly record struct StableHash(uint Parts, uint Values)
 {
+    public static StableHash From(Schema.StableHash? fields) => fields is null ? default : new StableHash(fields.Parts, fields.Values);
+
+    public Schema.StableHash ToSchema() => new() { Parts = Parts, Values = Values };
+
     /// <summary>Returns true if another worker has hashed the same parts, and their values differ; otherwise, false.</summary>
     public bool Contradicts(StableHash other) => Parts != 0 && Parts == other.Parts && Values != other.Values;
 }
@@ -16,6 +20,16 @@ internal readonly record struct StableHash(uint Parts, uint Values)
 /// <param name="Frozen">The tensors that are neither trained nor averaged, which should be equal.</param>
 internal readonly record struct DataHashes(uint FirstBatches, uint Order, StableHash Content = default, StableHash Frozen = default)
 {
+    public static DataHashes From(Schema.DataHashes? fields)
+    {
+        if (fields is null)
+            return default;
+        return new DataHashes(fields.FirstBatches, fields.Order, StableHash.From(fields.Content), StableHash.From(fields.Frozen));
+    }
+
+    public Schema.DataHashes ToSchema() =>
+        new() { FirstBatches = FirstBatches, Order = Order, Content = Content.ToSchema(), Frozen = Frozen.ToSchema() };
+
     /// <summary>Returns true if another worker is known to divide other samples, or to have another order; otherwise, false.</summary>
     public bool DividesOtherDataThan(in DataHashes other)
     {

@@ -1,4 +1,5 @@
 using System.IO.Hashing;
+using Dpwa.Transport;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Membership;
@@ -9,16 +10,16 @@ internal sealed class Experiment
     /// <param name="fingerprints">At most <see cref="Fingerprint.MaxCount"/> samples.</param>
     /// <param name="isEnforced">See <see cref="IsEnforced"/>.</param>
     public Experiment(Fingerprint[] fingerprints, bool isEnforced)
+        : this(fingerprints, isEnforced, Encode(fingerprints, isEnforced))
+    {
+    }
+
+    private Experiment(Fingerprint[] fingerprints, bool isEnforced, byte[] encoded)
     {
         Fingerprints = fingerprints;
         IsEnforced = isEnforced;
-
-        byte[] bytes = new byte[1 + Fingerprint.MaxBytes(fingerprints)];
-        var writer = new WireWriter(bytes);
-        writer.Flag(isEnforced);
-        Fingerprint.WriteAll(ref writer, fingerprints);
-        Encoded = bytes[..writer.Length];
-        Hash = (uint)XxHash3.HashToUInt64(Encoded) | 1;
+        Encoded = encoded;
+        Hash = (uint)XxHash3.HashToUInt64(encoded) | 1;
     }
 
     public Fingerprint[] Fingerprints { get; }
@@ -32,10 +33,12 @@ internal sealed class Experiment
     /// <summary>The hash of <see cref="Encoded"/>, which is never 0.</summary>
     public uint Hash { get; }
 
-    /// <summary>Reads untrusted bytes.</summary>
-    public static Experiment Read(ref WireReader reader)
-    {
-        bool isEnforced = reader.Flag();
-        return new Experiment(Fingerprint.ReadAll(ref reader), isEnforced);
-    }
+    /// <summary>Reads a peer's message. It keeps the bytes, because the hash in the peer's run header covers unknown fields too.</summary>
+    /// <exception cref="TransportException">The message is invalid.</exception>
+    public static Experiment Read(ICall call) => call.Read(
+        Schema.Experiment.Parser,
+        fields => new Experiment(Fingerprint.From(fields.Fingerprints), fields.IsEnforced, [.. call.Message.Fields.Rest]));
+
+    private static byte[] Encode(Fingerprint[] fingerprints, bool isEnforced) =>
+        Protobuf.Encode(new Schema.Experiment { IsEnforced = isEnforced, Fingerprints = { fingerprints.Select(one => one.ToSchema()) } });
 }

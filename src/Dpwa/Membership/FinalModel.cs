@@ -22,25 +22,6 @@ internal readonly record struct FinalId(uint Nonce, double Amount, int Workers, 
 
     public Schema.FinalId? ToSchema() =>
         Nonce == 0 ? null : new Schema.FinalId { Nonce = Nonce, Amount = Amount, Workers = Workers, IsComplete = IsComplete };
-
-    public static FinalId Read(ref WireReader reader)
-    {
-        uint nonce = (uint)reader.Number(uint.MaxValue);
-        if (nonce == 0)
-            return default;
-        var id = new FinalId(nonce, reader.Fixed<double>(), (int)reader.Number(int.MaxValue), reader.Flag());
-        return reader.Require(double.IsFinite(id.Amount) && id.Amount >= 0) ? id : default;
-    }
-
-    public void Write(ref WireWriter writer)
-    {
-        writer.Number(Nonce);
-        if (Nonce == 0)
-            return;
-        writer.Fixed(Amount);
-        writer.Number(Workers);
-        writer.Flag(IsComplete);
-    }
 }
 
 /// <summary>The description of a final model, which the saver announces in its entry of the membership table.</summary>

@@ -1,4 +1,3 @@
-using System.Runtime.InteropServices;
 using Dpwa.Configuration;
 using Dpwa.Transport.Wire;
 using static System.FormattableString;
@@ -45,36 +44,19 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
     public static Fingerprint OfSetting(string name, double? value) =>
         new(FingerprintKind.Setting, name, value is null ? [] : [(float)value]);
 
-    /// <summary>Returns the maximum size of <see cref="WriteAll"/>.</summary>
-    public static int MaxBytes(Fingerprint[] all) =>
-        WireWriter.MaxNumber + all.Sum(one => WireWriter.MaxBytes(one.Name) + sizeof(float) * (1 + one.Values.Length));
-
-    /// <summary>Reads a list from untrusted bytes. The names stay as they are, so that the list keeps its hash.</summary>
-    public static Fingerprint[] ReadAll(ref WireReader reader)
+    /// <summary>Converts an untrusted list. It skips the kinds of later versions, with which this one has nothing to compare.</summary>
+    public static Fingerprint[] From(IReadOnlyCollection<Schema.Fingerprint> all)
     {
-        var all = new Fingerprint[reader.Number(MaxCount)];
-        foreach (ref Fingerprint one in all.AsSpan())
-        {
-            var kind = (FingerprintKind)reader.Number((long)FingerprintKind.Batch);
-            string name = reader.RawText();
-            int count = (int)reader.Number(MaxCount);
-            one = new Fingerprint(kind, name, [.. MemoryMarshal.Cast<byte, float>(reader.Take(sizeof(float) * count))]);
-        }
-
-        return all;
+        Untrusted.Require(all.Count <= MaxCount && all.All(one => one.Values.Count <= MaxCount));
+        return
+        [
+            .. from one in all
+               where Enum.IsDefined(one.Kind)
+               select new Fingerprint((FingerprintKind)one.Kind, one.Name, [.. one.Values]),
+        ];
     }
 
-    public static void WriteAll(ref WireWriter writer, Fingerprint[] all)
-    {
-        writer.Number(all.Length);
-        foreach (Fingerprint one in all)
-        {
-            writer.Number((long)one.Kind);
-            writer.Text(one.Name);
-            writer.Number(one.Values.Length);
-            writer.Bytes(MemoryMarshal.AsBytes(one.Values.AsSpan()));
-        }
-    }
+    public Schema.Fingerprint ToSchema() => new() { Kind = (Schema.FingerprintKind)Kind, Name = Name, Values = { Values } };
 
     /// <summary>Returns a phrase that names the difference from the run's fingerprint; null if there is none.</summary>
     public string? DifferenceFrom(Fingerprint run)

@@ -32,17 +32,6 @@ internal readonly record struct ModelOffer(byte Run, long ContainedSteps, FinalI
     public Schema.ModelOffer ToSchema() =>
         new() { Run = Run, ContainedSteps = ContainedSteps, Final = Final.ToSchema(), Revision = Revision };
 
-    public static ModelOffer Read(ref WireReader reader) =>
-        new(reader.Fixed<byte>(), reader.Number(long.MaxValue), FinalId.Read(ref reader), (int)reader.Number(int.MaxValue));
-
-    public void Write(ref WireWriter writer)
-    {
-        writer.Fixed(Run);
-        writer.Number(ContainedSteps);
-        Final.Write(ref writer);
-        writer.Number(Revision);
-    }
-
     /// <summary>Returns true if a relay should replace another model with this one; otherwise, false.</summary>
     public bool Supersedes(in ModelOffer other)
     {

@@ -165,9 +165,7 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
     /// <exception cref="TransportException">The message is invalid.</exception>
     private Comparison Receive(ICall call, Experiment own)
     {
-        WireReader fields = call.Message.Fields;
-        Experiment theirs = call.Valid(Experiment.Read(ref fields), fields);
-        var comparison = new Comparison(own, theirs) { Incarnation = call.Message.Envelope.Incarnation };
+        var comparison = new Comparison(own, Experiment.Read(call)) { Incarnation = call.Message.Envelope.Incarnation };
         lock (_lock)
             _comparisons[call.Message.Sender] = comparison;
         var header = RunHeader.Of(call);

@@ -41,7 +41,8 @@ internal readonly record struct RunHeader(RunId Run, RunTerms Terms, ulong Finge
     public static RunHeader Of(ICall call)
     {
         WireReader reader = call.Message.Header;
-        RunHeader header = Read(ref reader);
+        var header = new RunHeader(
+            reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Fixed<MethodVote>(), reader.Fixed<ulong>());
         if (!reader.Rest.IsEmpty)
         {
             header = header with
@@ -52,13 +53,32 @@ internal readonly record struct RunHeader(RunId Run, RunTerms Terms, ulong Finge
             };
         }
 
-        return reader.IsComplete && header.Run.Precedence <= RunPrecedence.Ended ? header : default;
+        // Bytes that are left are the fields of a later version.
+        return !reader.HasFailed && header.Run.Precedence <= RunPrecedence.Ended ? header : default;
     }
 
-    public static RunHeader Read(ref WireReader reader) =>
-        new(reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Fixed<MethodVote>(), reader.Fixed<ulong>());
+    public static RunHeader From(Schema.RunHeader? fields)
+    {
+        Untrusted.Require(fields is not null);
+        byte number = (byte)Untrusted.Number(fields.Number, byte.MaxValue);
+        var run = new RunId(fields.Value, number, (RunPrecedence)Untrusted.Known(fields.Precedence));
+        var method = new MethodVote((byte)Untrusted.Number(fields.Vote, byte.MaxValue));
+        return new RunHeader(run, RunTerms.From(fields.Terms), fields.Fingerprint, method, fields.Step);
+    }
 
-    /// <summary>Writes the part that describes the run, which checkpoints and relays also store.</summary>
+    /// <summary>Returns the part that describes the run, for manifests and checkpoints.</summary>
+    public Schema.RunHeader ToSchema() => new()
+    {
+        Value = Run.Value,
+        Number = Run.Number,
+        Precedence = (Schema.RunPrecedence)Run.Precedence,
+        Terms = Terms.ToSchema(),
+        Fingerprint = Fingerprint,
+        Vote = Method.Value,
+        Step = Step,
+    };
+
+    /// <summary>Writes the part that describes the run, which is all that a relay or a tool sends.</summary>
     public void Write(ref WireWriter writer)
     {
         writer.Fixed(Run);

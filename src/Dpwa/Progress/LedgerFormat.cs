@@ -2,7 +2,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Progress;
 
-/// <summary>Encodes and decodes a <see cref="Ledger"/>, for messages and checkpoints.</summary>
+/// <summary>Encodes and decodes a <see cref="Ledger"/> without allocating, for the messages of a step. It is never stored.</summary>
 /// <remarks>
 /// The encoding begins with the step counters, up to the last one that is not zero. The world size follows, where 0
 /// means that there is no plan and ends the encoding. Otherwise, the plan, the cursors, the lengths of a stream's
@@ -12,7 +12,7 @@ namespace Dpwa.Progress;
 internal static class LedgerFormat
 {
     /// <summary>The limit of the counts of samples, and of the numbers of requests.</summary>
-    private const long MaxCount = 1L << 60;
+    public const long MaxCount = 1L << 60;
 
     /// <summary>Returns the size of a buffer that is large enough for a ledger.</summary>
     public static int MaxBytes(Ledger ledger)

@@ -52,9 +52,60 @@ internal readonly record struct ModelInfo
     /// <inheritdoc cref="ModelVersion.Clock"/>
     public double Clock => Version.Clock;
 
-    /// <summary>Reads the description from the last message of a call, followed by the model's ledger if the caller passes one.</summary>
+    /// <summary>Converts a description from a message outside a step, or from a file.</summary>
+    /// <param name="fields">The description.</param>
+    /// <param name="message">The message, whose envelope names the worker; null for a file.</param>
+    public static ModelInfo From(Schema.ModelInfo? fields, ReceivedMessage? message = null)
+    {
+        Untrusted.Require(fields is not null);
+        return new ModelInfo
+        {
+            Sender = message?.Sender ?? 0,
+            Incarnation = message?.Incarnation ?? 0,
+            Version = new ModelVersion
+            {
+                Clock = Untrusted.Amount(fields.Clock),
+                InitialWeights = new InitialWeights(fields.WeightsAtCreation, fields.WeightsAtFirstStep),
+                IsFromFirst = fields.IsFromFirst,
+                Loads = (byte)Untrusted.Number(fields.Loads, byte.MaxValue),
+                IsIncomplete = fields.IsIncomplete,
+            },
+            Step = fields.Step,
+            ContainedSteps = (float)Untrusted.Amount(fields.ContainedSteps),
+            Grace = (float)Untrusted.Amount(fields.Grace),
+            Sequence = fields.Sequence,
+            AgeMicroseconds = fields.AgeUs,
+            Loss = fields.Loss,
+            IsNonIid = fields.IsNonIid,
+            Rejects = fields.Rejects,
+            IsIsolated = fields.IsIsolated,
+            HasJumped = fields.HasJumped,
+        };
+    }
+
+    public Schema.ModelInfo ToSchema() => new()
+    {
+        Clock = Version.Clock,
+        WeightsAtCreation = Version.InitialWeights.AtCreation,
+        WeightsAtFirstStep = Version.InitialWeights.AtFirstStep,
+        IsFromFirst = Version.IsFromFirst,
+        Loads = Version.Loads,
+        IsIncomplete = Version.IsIncomplete,
+        Step = Step,
+        ContainedSteps = ContainedSteps,
+        Grace = Grace,
+        Sequence = Sequence,
+        AgeUs = AgeMicroseconds,
+        Loss = Loss,
+        IsNonIid = IsNonIid,
+        Rejects = Rejects,
+        IsIsolated = IsIsolated,
+        HasJumped = HasJumped,
+    };
+
+    /// <summary>Reads the binary description in the message of a step, and overwrites a ledger with the one that follows it.</summary>
     /// <exception cref="TransportException">A number is invalid, and the connection has been aborted.</exception>
-    public static ModelInfo Read(ICall call, ref WireReader fields, Ledger? ledger = null)
+    public static ModelInfo Read(ICall call, ref WireReader fields, Ledger ledger)
     {
         // The flags are numbered as in the list in Write, and the initializer reads the fields in their order on the wire.
         byte bits = fields.Fixed<byte>();
@@ -81,8 +132,7 @@ internal readonly record struct ModelInfo
             AgeMicroseconds = fields.Fixed<ulong>(),
             Loss = fields.Fixed<double>(),
         };
-        if (ledger is not null)
-            LedgerFormat.Read(ref fields, ledger);
+        LedgerFormat.Read(ref fields, ledger);
         return info;
 
         bool Bit(int index) => (bits >> index & 1) == 1;
@@ -96,8 +146,8 @@ internal readonly record struct ModelInfo
         }
     }
 
-    /// <summary>Writes the description, followed by the model's ledger if the caller passes one.</summary>
-    public void Write(ref WireWriter writer, Ledger? ledger = null)
+    /// <summary>Writes the binary description, followed by the model's ledger.</summary>
+    public void Write(ref WireWriter writer, Ledger ledger)
     {
         ReadOnlySpan<bool> flags = [IsNonIid, Rejects, IsIsolated, HasJumped, Version.IsFromFirst, Version.IsIncomplete];
         int bits = 0;
@@ -114,7 +164,6 @@ internal readonly record struct ModelInfo
         writer.Fixed(Sequence);
         writer.Fixed(AgeMicroseconds);
         writer.Fixed(Loss);
-        if (ledger is not null)
-            LedgerFormat.Write(ref writer, ledger);
+        LedgerFormat.Write(ref writer, ledger);
     }
 }

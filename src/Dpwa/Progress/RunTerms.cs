@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Dpwa.Transport.Wire;
 using static System.FormattableString;
 
 namespace Dpwa.Progress;
@@ -42,6 +43,23 @@ internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, long Sa
 {
     /// <summary>The fraction by which two estimates of one length can differ.</summary>
     private const double Tolerance = 0.05;
+
+    public static RunTerms From(Schema.RunTerms? fields)
+    {
+        if (fields is null)
+            return default;
+        var data = (DataKind)Untrusted.Known(fields.Data);
+        return new RunTerms(data, (LengthUnit)Untrusted.Known(fields.Unit), fields.Samples, fields.Length, fields.BatchedItems);
+    }
+
+    public Schema.RunTerms ToSchema() => new()
+    {
+        Data = (Schema.DataKind)Data,
+        Unit = (Schema.LengthUnit)Unit,
+        Samples = Samples,
+        Length = Length,
+        BatchedItems = BatchedItems,
+    };
 
     /// <summary>Returns true if both workers have a plan, and their terms differ; otherwise, false.</summary>
     public bool ConflictWith(in RunTerms other) => Data != DataKind.None && other.Data != DataKind.None && !Match(other);

@@ -12,6 +12,12 @@ internal interface IModelStore : IEndpointOwner
     /// <summary>Whether the disk lacks something that is in memory.</summary>
     bool HasUnsaved { get; }
 
+    /// <summary>Whether workers can train on. If not, they must be refused, and only <c>dpwa pull</c> gets the weights.</summary>
+    bool CanContinue => WhyCannotContinue is null;
+
+    /// <summary>The reason and the remedy, as the end of a sentence; null if the run can continue.</summary>
+    string? WhyCannotContinue => null;
+
     /// <summary>Saves the model for the last time, before the process exits. Returns false if the disk still lacks some of it.</summary>
     bool SaveAndStop();
 

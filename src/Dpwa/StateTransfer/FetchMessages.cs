@@ -14,7 +14,7 @@ internal enum FetchPurpose
     Copy,
 }
 
-/// <summary>Requests a snapshot, or a fragment of one.</summary>
+/// <summary>Requests a snapshot, or a fragment of one. It is binary, because the method <c>dpwa</c> sends one in each step.</summary>
 /// <param name="Purpose">The use of the model.</param>
 /// <param name="Sequence">The number of the snapshot; 0 for the newest.</param>
 /// <param name="Fragment">The bytes to send, which start and end at multiples of the tensors' alignment; <c>default</c> for all.</param>

@@ -18,6 +18,11 @@ namespace Dpwa.StateTransfer;
 /// <param name="Run">Its run.</param>
 internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinite, ParameterLayout Layout, RunDescription Run)
 {
+    /// <summary>Explains <see cref="IsWeightsOnly"/> to a user, as the end of a sentence.</summary>
+    public const string WhyWeightsOnly =
+        "the relay has the run's weights, but cannot read its progress, which another version of Dpwa has stored. Get the weights with "
+        + "'dpwa pull', and start a new run from them with '--run NAME'";
+
     /// <summary>The maximum size of an encoded manifest.</summary>
     private const int MaxBytes = 16 << 20;
 
@@ -33,14 +38,16 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
     /// <summary>The further elements that each byte of a manifest allows.</summary>
     private const long ElementsPerByte = 1L << 25;
 
-    /// <summary>The room in the buffer for the flags, the offer and the other short fields.</summary>
-    private const int FixedFieldBytes = 1024;
+    private const int MaxPieceSize = 4 << 20;
 
     /// <summary>Whether the model is a relay's, and no connected worker of its run has a model.</summary>
     public bool IsOrphaned { get; init; }
 
     /// <summary>Whether the model is a relay's, and no worker has trained since a user stopped a machine of the run.</summary>
     public bool WasStoppedByUser { get; init; }
+
+    /// <summary>Whether the model is a relay's that could read only the tensors of its file, so that its run cannot continue.</summary>
+    public bool IsWeightsOnly { get; init; }
 
     public RunHeader Header => Run.Header;
 
@@ -49,76 +56,68 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
         static (call, body) => TryDecode(body) ?? throw call.Violation("sent an invalid manifest"), MaxBytes);
 
     /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
-    public static Manifest? TryDecode(ReadOnlySpan<byte> bytes)
+    public static Manifest? TryDecode(ReadOnlySpan<byte> bytes) => Protobuf.TryDecode(bytes, Schema.Manifest.Parser, From);
+
+    public static Manifest From(Schema.Manifest? fields)
     {
-        var reader = new WireReader(bytes);
-        bool isOrphaned = reader.Flag();
-        bool wasStoppedByUser = reader.Flag();
-        try
+        Untrusted.Require(fields is not null);
+        var run = RunDescription.From(fields.Run);
+        return new Manifest(ModelOffer.From(fields.Offer), fields.Sequence, Untrusted.Text(fields.Infinite), LayoutOf(fields), run)
         {
-            var offer = ModelOffer.Read(ref reader);
-            ulong sequence = reader.Fixed<ulong>();
-            string infinite = reader.Text();
-            ParameterLayout layout = ReadLayout(ref reader);
-            if (RunDescription.TryRead(reader) is not { } run)
-                return null;
-            return new Manifest(offer, sequence, infinite, layout, run) { IsOrphaned = isOrphaned, WasStoppedByUser = wasStoppedByUser };
-        }
-        catch (Exception e) when (e is ArgumentException or OverflowException)
-        {
-            return null;
-        }
+            IsOrphaned = fields.IsOrphaned,
+            WasStoppedByUser = fields.WasStoppedByUser,
+            IsWeightsOnly = fields.IsWeightsOnly,
+        };
     }
 
     public ValueTask SendAsync(ICall call) => call.AnswerAsync(new RawMessage(MessageType.Manifest), Encode());
 
-    public byte[] Encode()
+    public byte[] Encode() => Protobuf.Encode(ToSchema());
+
+    public Schema.Manifest ToSchema() => new()
     {
-        byte[] bytes = new byte[FixedFieldBytes + WireWriter.MaxBytes(Infinite) + 2 * Layout.EncodedLength];
-        var writer = new WireWriter(bytes);
-        writer.Flag(IsOrphaned);
-        writer.Flag(WasStoppedByUser);
-        Offer.Write(ref writer);
-        writer.Fixed(Sequence);
-        writer.Text(Infinite);
+        Offer = Offer.ToSchema(),
+        Sequence = Sequence,
+        Infinite = Infinite,
+        Tensors = { Layout.Tensors.Select(tensor => tensor.Whole).Distinct().Select(ToSchema) },
+        PieceSize = Layout.PieceSize,
+        Run = Run.ToSchema(),
+        IsOrphaned = IsOrphaned,
+        WasStoppedByUser = WasStoppedByUser,
+        IsWeightsOnly = IsWeightsOnly,
+    };
 
-        // The piece size is sent in units of the alignment, minus one, so that no value on the wire means a size of zero.
-        writer.Number(Layout.PieceSize / ParameterLayout.Alignment - 1);
-        TensorInfo[] tensors = [.. Layout.Tensors.Select(tensor => tensor.Whole).Distinct()];
-        writer.Number(tensors.Length);
-        foreach (TensorInfo tensor in tensors)
+    private static Schema.Tensor ToSchema(TensorInfo tensor) => new()
+    {
+        Name = tensor.Name,
+        Shape = { tensor.Shape },
+        Type = (Schema.ElementType)tensor.Type,
+        Role = (Schema.TensorRole)tensor.Role,
+    };
+
+    private static ParameterLayout LayoutOf(Schema.Manifest fields)
+    {
+        Untrusted.Require(fields.PieceSize is > 0 and <= MaxPieceSize && fields.PieceSize % ParameterLayout.Alignment == 0);
+
+        // Each GiB becomes a tensor of the layout, so a short manifest must not describe a huge model.
+        long maxElements = Math.Min(MaxElements, BaseElements + fields.CalculateSize() * ElementsPerByte);
+        try
         {
-            writer.Text(tensor.Name);
-            writer.Number(tensor.Shape.Length);
-            foreach (long dimension in tensor.Shape)
-                writer.Number(dimension);
-            writer.Fixed(tensor.Type);
-            writer.Fixed(tensor.Role);
+            TensorInfo[] tensors = [.. fields.Tensors.Select(TensorOf)];
+            Untrusted.Require(tensors.Sum(tensor => tensor.Elements) <= maxElements);
+            return new ParameterLayout(tensors.SelectMany(ParameterLayout.Split)) { PieceSize = fields.PieceSize };
         }
-
-        return [.. bytes.AsSpan(0, writer.Length), .. Run.Encode()];
+        catch (Exception e) when (e is ArgumentException or OverflowException)
+        {
+            throw new InvalidDataException("The tensors are not those of a model.", e);
+        }
     }
 
-    private static ParameterLayout ReadLayout(ref WireReader reader)
+    private static TensorInfo TensorOf(Schema.Tensor fields)
     {
-        // Each GiB becomes a tensor of the layout, so a short manifest must not describe a huge model.
-        long maxElements = Math.Min(MaxElements, BaseElements + reader.Rest.Length * ElementsPerByte);
-        int pieceSize = ParameterLayout.Alignment * (1 + (int)reader.Number(ushort.MaxValue));
-
-        List<TensorInfo> tensors = [];
-        long elements = 0;
-        for (long left = reader.Number(MaxBytes); left > 0 && !reader.HasFailed; left--)
-        {
-            string name = reader.RawText();
-            long[] shape = new long[reader.Number(MaxDimensions)];
-            foreach (ref long dimension in shape.AsSpan())
-                dimension = reader.Number(maxElements);
-            var tensor = new TensorInfo(name, [.. shape], reader.Fixed<ElementType>(), reader.Fixed<TensorRole>());
-            elements = checked(elements + tensor.Elements);
-            if (reader.Require(Enum.IsDefined(tensor.Type) && Enum.IsDefined(tensor.Role) && elements <= maxElements))
-                tensors.AddRange(ParameterLayout.Split(tensor));
-        }
-
-        return new ParameterLayout(tensors) { PieceSize = pieceSize };
+        Untrusted.Require(fields.Shape.Count <= MaxDimensions && fields.Shape.All(dimension => dimension > 0));
+        Untrusted.Require(fields is { Type: not Schema.ElementType.Unspecified, Role: not Schema.TensorRole.Unspecified });
+        var type = (ElementType)Untrusted.Known(fields.Type);
+        return new TensorInfo(fields.Name, [.. fields.Shape], type, (TensorRole)Untrusted.Known(fields.Role));
     }
 }

@@ -11,13 +11,9 @@ internal readonly record struct Ping(bool EndsDownload = false) : IMessage
 {
     public MessageType Type => MessageType.Ping;
 
-    public static Ping Read(ICall call)
-    {
-        WireReader fields = call.Message.Fields;
-        return call.Valid(new Ping(fields.Flag()), fields);
-    }
+    public static Ping Read(ICall call) => call.Read(Schema.Ping.Parser, static fields => new Ping(fields.EndsDownload));
 
-    public void Write(ref WireWriter writer) => writer.Flag(EndsDownload);
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.Ping { EndsDownload = EndsDownload });
 
     public ValueTask<Response<ModelInfo>> SendAsync(ITransport transport, PeerRecord peer) =>
         transport.GetAsync(peer, this, static (call, _) => Pong.Read(call).Model);
@@ -28,11 +24,7 @@ internal readonly record struct Pong(ModelInfo Model) : IMessage
 {
     public MessageType Type => MessageType.Pong;
 
-    public static Pong Read(ICall call)
-    {
-        WireReader fields = call.Message.Fields;
-        return call.Valid(new Pong(ModelInfo.Read(call, ref fields)), fields);
-    }
+    public static Pong Read(ICall call) => call.Read(Schema.Pong.Parser, fields => new Pong(ModelInfo.From(fields.Model, call.Message)));
 
-    public void Write(ref WireWriter writer) => Model.Write(ref writer);
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.Pong { Model = Model.ToSchema() });
 }

@@ -19,49 +19,34 @@ internal sealed record RunDescription(
     /// <summary>The maximum number of hashes in <see cref="Datasets"/>.</summary>
     public const int MaxDatasets = 128;
 
-    /// <summary>The room in the buffer for the header, the origin and the lengths of the lists.</summary>
-    private const int FixedFieldBytes = 255;
-
     /// <inheritdoc cref="DataCheck.Datasets"/>
     public StableHash[] Datasets { get; init; } = [];
 
     /// <inheritdoc cref="RollbackCheck.Origin"/>
     public ulong Origin { get; init; }
 
-    /// <summary>Reads the rest of some untrusted bytes. Returns null if they are invalid.</summary>
-    public static RunDescription? TryRead(WireReader reader)
+    public static RunDescription From(Schema.RunDescription? fields)
     {
-        var header = RunHeader.Read(ref reader);
-        Fingerprint[] fingerprints = Fingerprint.ReadAll(ref reader);
-        var datasets = new StableHash[reader.Number(MaxDatasets)];
-        foreach (ref StableHash dataset in datasets.AsSpan())
-            dataset = reader.Fixed<StableHash>();
-
-        string schedules = reader.RawText();
-        string history = reader.RawText();
-        ulong origin = reader.Fixed<ulong>();
-        if (MembershipFormat.TryDecode(reader.Rest) is not { } record)
-            return null;
-        return new RunDescription(header, record, fingerprints, schedules, history) { Datasets = datasets, Origin = origin };
+        Untrusted.Require(fields is { Datasets.Count: <= MaxDatasets });
+        MembershipMessage members = MembershipFormat.From(fields.Members);
+        Fingerprint[] fingerprints = Fingerprint.From(fields.Fingerprints);
+        return new RunDescription(RunHeader.From(fields.Header), members, fingerprints, fields.Schedules, fields.History)
+        {
+            Datasets = [.. fields.Datasets.Select(StableHash.From)],
+            Origin = fields.Origin,
+        };
     }
 
-    public byte[] Encode()
+    public Schema.RunDescription ToSchema() => new()
     {
-        int datasetBytes = 2 * sizeof(uint) * Datasets.Length;
-        int textBytes = WireWriter.MaxBytes(Schedules) + WireWriter.MaxBytes(History);
-        byte[] bytes = new byte[FixedFieldBytes + Fingerprint.MaxBytes(Fingerprints) + datasetBytes + textBytes];
-
-        var writer = new WireWriter(bytes);
-        Header.Write(ref writer);
-        Fingerprint.WriteAll(ref writer, Fingerprints);
-        writer.Number(Datasets.Length);
-        foreach (StableHash dataset in Datasets)
-            writer.Fixed(dataset);
-        writer.Text(Schedules);
-        writer.Text(History);
-        writer.Fixed(Origin);
-        return [.. bytes.AsSpan(0, writer.Length), .. MembershipFormat.Encode(Members)];
-    }
+        Header = Header.ToSchema(),
+        Members = MembershipFormat.ToSchema(Members),
+        Fingerprints = { Fingerprints.Select(fingerprint => fingerprint.ToSchema()) },
+        Datasets = { Datasets.Select(dataset => dataset.ToSchema()) },
+        Schedules = Schedules,
+        History = History,
+        Origin = Origin,
+    };
 }
 
 /// <summary>The state of the program that goes with a model, as text of the adapter. The values are part of the C interface.</summary>

@@ -43,10 +43,10 @@ internal static class CallExtensions
 {
     extension(ICall call)
     {
-        /// <summary>Returns a message that has been read from the peer's fields, unless one was invalid or bytes are left.</summary>
+        /// <summary>Returns a binary message that has been read from the peer's fields, unless one was invalid.</summary>
+        /// <remarks>Bytes that are left are ignored, so that a later version can append fields.</remarks>
         /// <exception cref="TransportException">The message is invalid, and the connection has been aborted.</exception>
-        public T Valid<T>(T message, in WireReader fields) =>
-            fields.IsComplete ? message : throw call.InvalidMessage();
+        public T Valid<T>(T message, in WireReader fields) => fields.HasFailed ? throw call.InvalidMessage() : message;
 
         /// <summary>Parses the peer's fields, and converts them with a function that checks them with <see cref="Untrusted"/>.</summary>
         /// <exception cref="TransportException">The message is invalid, and the connection has been aborted.</exception>

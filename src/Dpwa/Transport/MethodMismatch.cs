@@ -1,4 +1,3 @@
-using Dpwa.Configuration;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport;
@@ -18,12 +17,12 @@ internal readonly record struct MethodMismatch(string Name) : IMessage
     /// <summary>Converts the refusal of a call to a failure of a worker whose method has a name.</summary>
     public static Failure Explain(ICall call, string own)
     {
-        WireReader fields = call.Message.Fields;
-        return Explain(call.PeerName, UntrustedText.Printable(fields.Text()), own);
+        string? theirs = Protobuf.TryDecode(call.Message.Fields.Rest, Schema.MethodMismatch.Parser, static fields => fields.Method);
+        return Explain(call.PeerName, Untrusted.Text(theirs ?? ""), own);
     }
 
     public static Failure Explain(string peer, string theirs, string own) =>
         new(FailureKind.OtherMethod, $"{peer} uses the method {theirs}, but this worker uses {own}");
 
-    public void Write(ref WireWriter writer) => writer.Text(Name);
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.MethodMismatch { Method = Name });
 }

@@ -47,10 +47,12 @@ public class HeartbeatTests
         }
     }
 
+    /// <summary>A cut between two fields leaves a valid table. Only the envelope's length and the checksum reveal that.</summary>
     [Fact]
-    public void A_record_that_is_cut_at_any_byte_is_invalid()
+    public void A_record_that_is_cut_within_a_field_is_invalid()
     {
-        for (int length = 1; length < Record.Length; length++)
+        int endOfEntry = 2 + Record[1];
+        foreach (int length in Enumerable.Range(1, Record.Length - 1).Except([endOfEntry]))
             Assert.Contains("invalid heartbeat", IsIgnored(Frames.With(Record[..length], Header)), StringComparison.Ordinal);
     }
 
@@ -71,7 +73,7 @@ public class HeartbeatTests
             "too many entries" => Frames.With(MembershipFormat.Encode(new(many, new("w1", "done"), null)), Header),
             "no name" => Frames.With(MembershipFormat.Encode(new([], new("", "done"), null)), Header),
             "with a body" => Frames.With(Record, Header, [1]),
-            _ => Frames.With(Record, Header with { Type = MessageType.Ping }),
+            _ => Frames.With([.. Record, 0], Header with { Type = MessageType.Ping }),
         };
         Assert.Contains(text, IsIgnored(bytes), StringComparison.Ordinal);
     }

@@ -10,7 +10,7 @@ public class StateTransferTests
     [Theory]
     [InlineData(0, 0)]
     [InlineData(0, 15)]
-    [InlineData(2, 0)]
+    [InlineData(1, 0)]
     public void Workers_with_different_heads_copy_only_the_head(int delayOfFirst, int delayOfOthers)
     {
         using var fleet = new SparseFleet(4);

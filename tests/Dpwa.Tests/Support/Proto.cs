@@ -1,4 +1,7 @@
+using System.Collections;
 using System.Text;
+using Google.Protobuf;
+using Google.Protobuf.Reflection;
 
 namespace Dpwa.Tests.Support;
 
@@ -7,6 +10,14 @@ internal static class Proto
 {
     /// <summary>Fields of each wire type, with numbers that no message of this version has.</summary>
     public static byte[] Unknown => [.. Number(901, 7), .. Fixed(902, 1.5), .. Fixed(903, 2u), .. Text(904, "from a later version")];
+
+    /// <summary>Adds <see cref="Unknown"/> to an encoded message, and to every message in it.</summary>
+    public static byte[] WithUnknownFields(MessageParser parser, byte[] bytes)
+    {
+        IMessage message = parser.ParseFrom(bytes);
+        AddUnknownFields(message);
+        return message.ToByteArray();
+    }
 
     public static byte[] Number(int field, long value) => [.. Varint(field << 3), .. Varint(value)];
 
@@ -30,4 +41,16 @@ internal static class Proto
 
     public static byte[] Varint(long value) =>
         (ulong)value < 0x80 ? [(byte)value] : [(byte)(value | 0x80), .. Varint(value >>> 7)];
+
+    private static void AddUnknownFields(IMessage message)
+    {
+        message.MergeFrom(Unknown);
+        foreach (FieldDescriptor field in message.Descriptor.Fields.InFieldNumberOrder())
+        {
+            object? value = field.Accessor.GetValue(message);
+            IEnumerable values = value as IList ?? new[] { value };
+            foreach (IMessage part in values.OfType<IMessage>())
+                AddUnknownFields(part);
+        }
+    }
 }

@@ -43,6 +43,8 @@ internal sealed class RelayedFleet : IDisposable
     /// <summary>The machine of the first relay. Those of the workers come before it, and those of other relays after it.</summary>
     public int RelayIndex { get; }
 
+    public WorkerAddress RelayAddress => _options.Workers[RelayIndex] with { Name = Relay.Name };
+
     public KeptFile File { get; }
 
     public List<NetworkPartition> Partitions { get; } = [];

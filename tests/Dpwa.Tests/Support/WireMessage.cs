@@ -54,16 +54,11 @@ internal readonly record struct WireMessage
     /// <summary>The fields after the description of a model, or all fields if there is none; null for zeros and an empty ledger.</summary>
     public byte[]? Rest { get; init; }
 
-    private bool HasModel =>
-        Type is MessageType.Offer or MessageType.Acceptance or MessageType.Snapshot or MessageType.Pong or MessageType.Profile;
+    private bool HasModel => Type is MessageType.Offer or MessageType.Acceptance or MessageType.Snapshot;
 
     private byte[] DefaultRest => new byte[Type switch
     {
         MessageType.Offer or MessageType.Acceptance or MessageType.Snapshot => 2,
-        MessageType.StreamRequest or MessageType.ExperimentRequest => 2,
-        MessageType.Ping => 1,
-        MessageType.AddressRequest => 8,
-        MessageType.StatusRequest => 17,
         MessageType.Fetch => 26,
         _ => 0,
     }];

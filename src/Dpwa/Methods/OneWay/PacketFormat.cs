@@ -18,6 +18,9 @@ internal static class PacketFormat
     private const int JumpedBit = 4;
     private const int FirstPacketBit = 8;
 
+    /// <summary>Says that the ledger is followed by a length, and by that many bytes with the fields of a later version.</summary>
+    private const int ExtensionBit = 16;
+
     /// <summary>Returns the maximum size of the part before the messages.</summary>
     public static int MaxStatusBytes(Ledger ledger) => 32 + LedgerFormat.MaxBytes(ledger);
 
@@ -38,7 +41,7 @@ internal static class PacketFormat
     /// <summary>Reads the part before the messages from untrusted bytes.</summary>
     public static ModelInfo ReadStatus(ref WireReader reader, Ledger ledger)
     {
-        long bits = reader.Number(FromFirstBit | IsolatedBit | JumpedBit | FirstPacketBit);
+        long bits = reader.Number(long.MaxValue);
         var status = new ModelInfo
         {
             IsIsolated = (bits & IsolatedBit) != 0,
@@ -56,6 +59,8 @@ internal static class PacketFormat
         };
         reader.Require(double.IsFinite(status.Clock) && status.Clock >= 0);
         LedgerFormat.Read(ref reader, ledger);
+        if ((bits & ExtensionBit) != 0)
+            reader.Take((int)reader.Number(int.MaxValue));
         return status with { ContainedSteps = ledger.ContainedSteps };
     }
 

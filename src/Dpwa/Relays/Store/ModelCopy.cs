@@ -5,6 +5,8 @@ using Dpwa.Progress;
 using Dpwa.Reconciliation;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
+using Dpwa.Transport;
+using Dpwa.Transport.Wire;
 using static System.FormattableString;
 
 namespace Dpwa.Relays.Store;
@@ -57,19 +59,21 @@ internal sealed class ModelCopy
         }
     }
 
-    /// <summary>A phrase such as "the model at 42 % of the run (1,234 steps)".</summary>
-    public string Description
+    public KeptRun Run => new(Manifest, History.Info, Ledger);
+
+    /// <inheritdoc cref="KeptRun.Description"/>
+    public string Description => Run.Description;
+
+    /// <summary>Answers the requests that follow the manifest in a download, and refuses any other.</summary>
+    public ValueTask AnswerDownloadAsync(ICall call)
     {
-        get
-        {
-            Ledger ledger = Ledger;
-            string phrase = Manifest.Offer.IsFinal ? "the final model" : "the model";
-            if (Manifest.Offer.Run > 1)
-                phrase += $" of training {Manifest.Offer.Run}";
-            if (ledger is { Plan.Exists: true, IsFull: false })
-                phrase += Invariant($" at {Math.Floor(100 * ledger.Coverage)} % of the run");
-            return phrase + Invariant($" ({ledger.ContainedSteps:N0} steps)");
-        }
+        if (call.Message.Type == MessageType.Fetch)
+            return Server.AnswerAsync(call, FetchRequest.Read(call));
+        if (call.Message.Type != MessageType.Ping)
+            return call.RefuseAsync(RefusalReason.Unsupported);
+        if (Ping.Read(call).EndsDownload)
+            Server.Pinned.Release(call.Message.Sender);
+        return call.AnswerAsync(new Pong(History.Info));
     }
 
     /// <summary>Stops giving the model out. Returns false if a reader is still receiving a fragment of it.</summary>
@@ -100,11 +104,15 @@ internal sealed class ModelCopy
         var texts = new Dictionary<string, string>
         {
             ["format"] = "pt",
-            ["dpwa.final"] = Manifest.Offer.IsFinal ? "true" : "false",
-            ["dpwa.training"] = $"{Manifest.Offer.Run}",
-            ["dpwa.steps"] = $"{Ledger.ContainedSteps}",
             ["dpwa.progress"] = Ledger.Plan.Exists ? Invariant($"{Ledger.Coverage}") : "unknown",
         };
+        if (!Manifest.IsWeightsOnly)
+        {
+            texts["dpwa.final"] = Manifest.Offer.IsFinal ? "true" : "false";
+            texts["dpwa.training"] = $"{Manifest.Offer.Run}";
+            texts["dpwa.steps"] = $"{Ledger.ContainedSteps}";
+        }
+
         CheckpointFile.Write(path, LiveTensor.Of(Memory), texts, hasDigest: false);
     }
 

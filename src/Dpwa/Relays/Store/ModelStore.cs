@@ -81,6 +81,12 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
     {
         var store = new ModelStore(relay.Endpoint, relay.CircuitBroker, file, interval);
         store.Restore();
+        if (store._copy is { Manifest.IsWeightsOnly: true } weights)
+        {
+            relay.ModelStore = new WeightsOnlyStore(weights);
+            return;
+        }
+
         if (store._copy is { Manifest.WasStoppedByUser: true })
         {
             store._reports.MarkSaved(checkpoint: null, wasStoppedByUser: true);
@@ -128,15 +134,9 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
         bool isOrphaned = broker.Furthest?.Offer.Run != _copy?.Manifest.Offer.Run;
         if (_copy is not { IsComplete: true } copy)
             return link.RefuseAsync(Saved != NoModel ? RefusalReason.Busy : RefusalReason.NotReady);
-        if (link.Message.Type == MessageType.Ping && Ping.Read(link).EndsDownload)
-            copy.Server.Pinned.Release(link.Peer);
-        return link.Message.Type switch
-        {
-            MessageType.ManifestRequest => (_reports.AddTo(copy.Manifest) with { Sequence = 0, IsOrphaned = isOrphaned }).SendAsync(link),
-            MessageType.Ping => link.AnswerAsync(new Pong(copy.History.Info)),
-            MessageType.Fetch => copy.Server.AnswerAsync(link, FetchRequest.Read(link)),
-            _ => link.RefuseAsync(RefusalReason.Unsupported),
-        };
+        if (link.Message.Type == MessageType.ManifestRequest)
+            return (_reports.AddTo(copy.Manifest) with { Sequence = 0, IsOrphaned = isOrphaned }).SendAsync(link);
+        return copy.AnswerDownloadAsync(link);
     }
 
     private async Task RunAsync()

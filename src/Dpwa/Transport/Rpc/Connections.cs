@@ -265,6 +265,8 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
         if (endpoint.Misdirected(link.Message.Envelope) is { } reason)
             return link.RefuseAsync(reason);
         Register(link);
+        if (link.Message.Type.IsUnknownRequest())
+            return link.RefuseAsync(RefusalReason.Unsupported);
         return endpoint.Owner?.AnswerAsync(link) ?? link.RefuseAsync(RefusalReason.Unsupported);
     }
 

@@ -146,7 +146,7 @@ internal sealed class Link : ICall, IDisposable
                 {
                     ReceivedNotice(notified);
                 }
-                else if (!Message.Type.IsRequest())
+                else if (!Message.Type.IsRequest() && !Message.Type.IsUnknownRequest())
                 {
                     await HandOverAsync().ConfigureAwait(false);
                 }

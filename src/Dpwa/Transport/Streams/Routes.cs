@@ -1,4 +1,3 @@
-using System.Runtime.InteropServices;
 using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Streams;
@@ -14,22 +13,16 @@ internal sealed record Routes(ulong[] Heard, ulong[] Wanted, bool UsesRelay = fa
     public static Routes None { get; } = new([], []);
 
     /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
-    public static Routes? TryDecode(ReadOnlySpan<byte> bytes)
-    {
-        var reader = new WireReader(bytes);
-        var routes = new Routes(Read(ref reader), Read(ref reader), reader.Flag());
-        return reader.IsComplete ? routes : null;
+    public static Routes? TryDecode(ReadOnlySpan<byte> bytes) => Protobuf.TryDecode(bytes, Schema.Routes.Parser, From);
 
-        static ulong[] Read(ref WireReader reader) =>
-            MemoryMarshal.Cast<byte, ulong>(reader.Take(sizeof(ulong) * (int)reader.Number(GossipMethods.MaxOneWayWorkers))).ToArray();
-    }
-
-    public byte[] Encode() =>
-    [
-        (byte)Heard.Length, .. MemoryMarshal.AsBytes(Heard.AsSpan()), (byte)Wanted.Length, .. MemoryMarshal.AsBytes(Wanted.AsSpan()),
-        (byte)(UsesRelay ? 1 : 0),
-    ];
+    public byte[] Encode() => Protobuf.Encode(new Schema.Routes { Heard = { Heard }, Wanted = { Wanted }, UsesRelay = UsesRelay });
 
     public bool IsSameAs(Routes? other) =>
         other?.UsesRelay == UsesRelay && Heard.AsSpan().SequenceEqual(other.Heard) && Wanted.AsSpan().SequenceEqual(other.Wanted);
+
+    private static Routes From(Schema.Routes fields)
+    {
+        Untrusted.Require(Math.Max(fields.Heard.Count, fields.Wanted.Count) <= GossipMethods.MaxOneWayWorkers);
+        return new Routes([.. fields.Heard], [.. fields.Wanted], fields.UsesRelay);
+    }
 }

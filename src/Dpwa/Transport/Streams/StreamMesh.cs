@@ -12,17 +12,10 @@ internal readonly record struct StreamRequest(string Method, bool Subscribes) : 
 {
     public MessageType Type => MessageType.StreamRequest;
 
-    public static StreamRequest Read(Link link)
-    {
-        WireReader fields = link.Message.Fields;
-        return link.Valid(new StreamRequest(fields.Text(), fields.Flag()), fields);
-    }
+    public static StreamRequest Read(ICall call) =>
+        call.Read(Schema.StreamRequest.Parser, static fields => new StreamRequest(Untrusted.Text(fields.Method), fields.Subscribes));
 
-    public void Write(ref WireWriter writer)
-    {
-        writer.Text(Method);
-        writer.Flag(Subscribes);
-    }
+    public void Write(ref WireWriter writer) => writer.Message(new Schema.StreamRequest { Method = Method, Subscribes = Subscribes });
 }
 
 /// <summary>Keeps a stream of frames open to and from every peer that can be reached, for one run.</summary>

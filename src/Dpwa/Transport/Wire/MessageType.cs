@@ -102,6 +102,9 @@ internal static class MessageTypes
             or MessageType.MainStateRequest or MessageType.ProfileRequest or MessageType.BlocksRequest or MessageType.ManifestRequest
             or MessageType.ExperimentRequest;
 
+    /// <summary>Returns true if a message is a request of a later version. New requests have odd values.</summary>
+    public static bool IsUnknownRequest(this MessageType type) => (byte)type % 2 == 1 && !Enum.IsDefined(type);
+
     /// <summary>Returns true if a message is neither a request nor a response.</summary>
     public static bool IsNotice(this MessageType type) =>
         type is MessageType.Heartbeat or MessageType.HeartbeatReply or MessageType.Goodbye;

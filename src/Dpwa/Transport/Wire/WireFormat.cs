@@ -1,10 +1,9 @@
 using System.Runtime.InteropServices;
-using System.Text;
-using Dpwa.Configuration;
 
 namespace Dpwa.Transport.Wire;
 
-/// <summary>Writes the fields of a message or a small body into memory that is large enough.</summary>
+/// <summary>Writes the binary fields of a message into memory that is large enough.</summary>
+/// <remarks>Only what travels with each step is binary, because that must not allocate. The rest uses <see cref="Protobuf"/>.</remarks>
 internal ref struct WireWriter(Span<byte> destination)
 {
     /// <summary>The maximum size of a <see cref="Number"/>.</summary>
@@ -13,9 +12,6 @@ internal ref struct WireWriter(Span<byte> destination)
     private readonly Span<byte> _destination = destination;
 
     public int Length { get; private set; }
-
-    /// <summary>Returns the maximum size of a <see cref="Text"/>.</summary>
-    public static int MaxBytes(string text) => MaxNumber + Encoding.UTF8.GetByteCount(text);
 
     /// <summary>Writes a non-negative integer as LEB128: seven bits per byte, least significant first.</summary>
     public void Number(long value)
@@ -49,13 +45,6 @@ internal ref struct WireWriter(Span<byte> destination)
         Span<byte> reserved = _destination.Slice(Length, length);
         Length += length;
         return reserved;
-    }
-
-    /// <summary>Writes the length of a string in bytes, and its UTF-8.</summary>
-    public void Text(string text)
-    {
-        Number(Encoding.UTF8.GetByteCount(text));
-        Length += Encoding.UTF8.GetBytes(text, _destination[Length..]);
     }
 }
 
@@ -97,12 +86,6 @@ internal ref struct WireReader(ReadOnlySpan<byte> source)
 
     public unsafe T Fixed<T>()
         where T : unmanaged => Take(sizeof(T)) is { IsEmpty: false } bytes ? MemoryMarshal.Read<T>(bytes) : default;
-
-    /// <summary>Reads a string, and makes it printable.</summary>
-    public string Text() => UntrustedText.Printable(RawText());
-
-    /// <summary>Reads a string that is not meant to be printed.</summary>
-    public string RawText() => Encoding.UTF8.GetString(Take((int)Number(_left.Length)));
 
     /// <summary>Fails unless a condition holds, and returns the condition.</summary>
     public bool Require(bool holds)

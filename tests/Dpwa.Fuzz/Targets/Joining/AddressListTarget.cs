@@ -1,5 +1,6 @@
 using Dpwa.Configuration;
 using Dpwa.Discovery;
+using Dpwa.Fuzz.Targets.Run;
 
 namespace Dpwa.Fuzz.Targets.Joining;
 
@@ -13,15 +14,19 @@ internal sealed class AddressListTarget : FuzzTarget
 
     public override string Name => "members";
 
-    public override string Extension => ".txt";
-
     public override IReadOnlyList<byte[]> Words { get; } =
     [
-        .. Texts("w0", "w01", "w12", "w13", "w-1", "operator", " ", "\n", "\r\n", "\0", "\u202E", "0", "65535", "65536", "::", "[::1]"),
-        .. Texts("w7 b 7\n", new string('a', 250), new string('ü', 200)),
+        .. Texts("w0", "w01", "w12", "w13", "w-1", "operator", " ", "\n", "\r\n", "\0", "\u202E", "::", "[::1]"),
+        .. Texts(new string('a', 250), new string('ü', 200)),
+        .. RecordTarget.Numbers,
+        AddressList.Encode([new("w7", "b", 7)]),
     ];
 
-    public override IEnumerable<byte[]> Seeds() => Texts("w1 203.0.113.5 23700\nw2 fd08::1 1\nw12 pc.example.org 65535\n", "w3 a 3\n");
+    public override IEnumerable<byte[]> Seeds() =>
+    [
+        AddressList.Encode([new("w1", "203.0.113.5", 23700), new("w2", "fd08::1", 1), new("w12", "pc.example.org", 65535)]),
+        AddressList.Encode([new("w3", "a", 3)]),
+    ];
 
     public override bool Check(byte[] input)
     {

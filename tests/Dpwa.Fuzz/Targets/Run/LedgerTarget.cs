@@ -6,7 +6,7 @@ namespace Dpwa.Fuzz.Targets.Run;
 
 /// <summary>
 /// The ledger of a peer's model. Promises: one that is accepted contains no more than its plan, names only samples of that plan, and is
-/// passed on unchanged.
+/// passed on and stored unchanged.
 /// </summary>
 internal sealed class LedgerTarget : FuzzTarget
 {
@@ -17,7 +17,7 @@ internal sealed class LedgerTarget : FuzzTarget
     public override IReadOnlyList<byte[]> Words { get; } = [.. RecordTarget.Numbers];
 
     /// <summary>A ledger without a plan, and one with a plan.</summary>
-    public override IEnumerable<byte[]> Seeds() => [[2, 3, 2, 0], FrameBytes.Fields("offer")[ModelInfoSize..].ToArray()];
+    public override IEnumerable<byte[]> Seeds() => [[2, 3, 2, 0, 1, 0], FrameBytes.Fields("offer")[ModelInfoSize..].ToArray()];
 
     public override bool Check(byte[] input)
     {
@@ -39,10 +39,12 @@ internal sealed class LedgerTarget : FuzzTarget
         byte[] bytes = Encode(own);
         Require(bytes.AsSpan().SequenceEqual(Encode(theirs)), "an empty ledger does not take all of another");
         Require(Decode(bytes) is { } again && bytes.AsSpan().SequenceEqual(Encode(again)), "a ledger changes when it is passed on");
+        Ledger? stored = Protobuf.TryDecode(Protobuf.Encode(own.ToSchema()), Schema.Ledger.Parser, LedgerSchema.From);
+        Require(stored is not null && bytes.AsSpan().SequenceEqual(Encode(stored)), "a ledger changes when it is stored");
         return true;
     }
 
-    private static Ledger? Decode(ReadOnlySpan<byte> bytes)
+    public static Ledger? Decode(ReadOnlySpan<byte> bytes)
     {
         var ledger = new Ledger();
         var reader = new WireReader(bytes);

@@ -21,4 +21,7 @@ internal sealed class ManifestTarget : FuzzTarget
             "a manifest changes when it is passed on");
         return true;
     }
+
+    /// <summary>Two bytes can make the parser create an entry of a membership table.</summary>
+    public override long MaxAllocated(int length) => 256 * 1024 + 128L * length;
 }

@@ -45,4 +45,7 @@ internal sealed class RecordTarget : FuzzTarget
         Require(MembershipFormat.TryDecode(own) is not null, "peers reject this worker's record");
         return true;
     }
+
+    /// <summary>Two bytes can make the parser create an entry of a membership table.</summary>
+    public override long MaxAllocated(int length) => 256 * 1024 + 128L * length;
 }

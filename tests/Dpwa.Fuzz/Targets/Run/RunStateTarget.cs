@@ -2,9 +2,11 @@ using Dpwa.Checkpoints;
 using Dpwa.Fuzz.Targets.Frames;
 using Dpwa.Hosting;
 using Dpwa.Membership;
+using Dpwa.Progress;
 using Dpwa.Replication;
 using Dpwa.Simulation.Machines;
 using Dpwa.StateTransfer;
+using Dpwa.Transport.Wire;
 
 namespace Dpwa.Fuzz.Targets.Run;
 
@@ -23,9 +25,9 @@ internal sealed class RunStateTarget : FuzzTarget
 
     public override IReadOnlyList<byte[]> Words { get; } = [.. Texts("\u0002w1", "\u0002w2"), .. RecordTarget.Numbers];
 
-    /// <summary>The writer, a ledger, and a description.</summary>
-    public override IEnumerable<byte[]> Seeds() => new LedgerTarget().Seeds()
-        .Select(ledger => (byte[])[.. new byte[13], .. ledger, .. Described.Encode()]);
+    public override IEnumerable<byte[]> Seeds() =>
+        from ledger in new LedgerTarget().Seeds().Select(seed => LedgerTarget.Decode(seed)!)
+        select Protobuf.Encode(new Schema.RunCheckpoint { Ledger = ledger.ToSchema(), Run = Described.ToSchema() });
 
     public override bool Check(byte[] input)
     {

@@ -54,7 +54,7 @@ public class FaultyWorkerTests
         cluster.Serve(async peer =>
         {
             peer.Send(Frames.Of(Frames.Reply(await peer.Header(), MessageType.Refusal, Liar) with { Reason = RefusalReason.Busy }));
-            byte[] aboutLiar = [.. new byte[9], .. WireMessage.Bytes(NameHash.Of(Liar))];
+            byte[] aboutLiar = Proto.Fixed(3, NameHash.Of(Liar));
             peer.Send(Frames.With(aboutLiar, cluster.Request(MessageType.StatusRequest) with { Incarnation = 0 }));
             answer = await peer.Header();
         });

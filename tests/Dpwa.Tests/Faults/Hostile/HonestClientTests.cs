@@ -91,6 +91,15 @@ public class HonestClientTests
     }
 
     [Fact]
+    public async Task A_request_of_a_later_version_is_refused_and_the_connection_stays_open()
+    {
+        await using AttackedWorker worker = await AttackedWorker.Published();
+        using RawClient client = await RawClient.Connect(worker.Port);
+        await IsRefused(worker, Request((MessageType)201) with { Rest = Proto.Unknown }, RefusalReason.Unsupported, client);
+        Assert.Equal(MessageType.Pong, (await client.Ask(Request(MessageType.Ping) with { Rest = Proto.Unknown })).Type);
+    }
+
+    [Fact]
     public async Task A_worker_that_shuts_down_tells_every_client()
     {
         AttackedWorker worker = await AttackedWorker.Published();

@@ -63,9 +63,9 @@ public abstract class LyingPeerSuite(string method)
             text);
 
     [Theory]
-    [InlineData((MessageType)99, 0, "unexpected")]
+    [InlineData((MessageType)100, 0, "unexpected")]
     [InlineData(MessageType.Layout, 10, "unexpected")]
-    [InlineData((MessageType)99, 10, "in a message that must not have one")]
+    [InlineData((MessageType)100, 10, "in a message that must not have one")]
     [InlineData(MessageType.Refusal, 5000, "in a message that must not have one")]
     public void An_answer_of_another_type_is_rejected(object type, int length, string text) =>
         IsRejected(r => Frames.Of(Frames.Reply(r, (MessageType)type, HostilePeer.Name), new byte[length]), FailureKind.Protocol, text);
@@ -90,7 +90,7 @@ public abstract class LyingPeerSuite(string method)
     [InlineData("damaged", FailureKind.Checksum, "corrupted in transit")]
     [InlineData("too long", FailureKind.Protocol, "which is invalid")]
     [InlineData("cut", FailureKind.Protocol, "sent an invalid")]
-    [InlineData("with a rest", FailureKind.Protocol, "sent an invalid")]
+    [InlineData("with a later field", FailureKind.None, "")]
     [InlineData("too many counters", FailureKind.Protocol, "sent an invalid")]
     [InlineData("a cursor beyond its stripe", FailureKind.Protocol, "sent an invalid")]
     [InlineData("a gap beyond its cursor", FailureKind.Protocol, "sent an invalid")]
@@ -101,7 +101,7 @@ public abstract class LyingPeerSuite(string method)
         {
             "too long" => new byte[Envelope.MaxContent],
             "cut" => good[..^1],
-            "with a rest" => [.. good, 0],
+            "with a later field" => [.. good, 0],
             "too many counters" => [33, .. new byte[34]],
             "a cursor beyond its stripe" => [.. good[..^31], 0xFF, 0x7F, .. good[^30..]],
             "a gap beyond its cursor" => [.. good[..^9], 101, .. good[^8..]],
@@ -113,11 +113,11 @@ public abstract class LyingPeerSuite(string method)
             answer[WireMessage.ModelSize] ^= (byte)(fault == "damaged" ? 1 : 0);
             return answer;
         }));
-        if (fault == "none")
+        if (kind == FailureKind.None)
             Assert.Equal(UpdateOutcome.Averaged, scene.Step().Outcome);
         else
             scene.Fails(UpdateOutcome.Rejected, kind, text);
-        Assert.Equal(fault == "none" ? 200 : 0, Inside.PartsOf(scene.Worker).History.LiveLedger(new()).Samples);
+        Assert.Equal(kind == FailureKind.None ? 200 : 0, Inside.PartsOf(scene.Worker).History.LiveLedger(new()).Samples);
     }
 
     [Fact]

@@ -77,7 +77,7 @@ public class PacingTests
     {
         using var run = new NoisyQuadratic(4) { Network = NoisyQuadratic.Links(stepsPerModel: 1) };
         using var fast = new NoisyQuadratic(4);
-        run.Cluster.Network.SetRate(3, NoisyQuadratic.RateOf(stepsPerModel: 600));
+        run.Cluster.Network.SetRate(3, NoisyQuadratic.RateOf(stepsPerModel: 630));
 
         run.Train(Steps);
         fast.Train(Steps);

@@ -83,8 +83,8 @@ internal static class GoldenFrames
         Notice("heartbeat", MessageType.Heartbeat, Asking with { Receiver = 0, Terms = Terms }),
         Notice("heartbeat-reply", MessageType.HeartbeatReply, Answering with { Receiver = 0, Terms = Terms }),
         Notice("goodbye", MessageType.Goodbye, Asking),
-        new("ping", Asking, new Ping(EndsDownload: true), [1]),
-        new("pong", Answering, new Pong(InfoOf(Answering))),
+        new("ping", Asking, new Ping(EndsDownload: true), Number(1, 1)),
+        new("pong", Answering, new Pong(InfoOf(Answering)), Nested(1, InfoFields)),
         new("map-request", Asking, new RawMessage(MessageType.MapRequest)),
         new("map", Answering, new RawMessage(MessageType.Map)),
         new("offer", Offered, new Offer(InfoOf(Offered), LedgerOf("offer")), LedgerBytes(3, 2)),
@@ -93,21 +93,31 @@ internal static class GoldenFrames
             Published with { Action = 2, Terms = Terms },
             new Acceptance(ExchangeAction.KeepOwn, InfoOf(Published), LedgerOf("acceptance")),
             LedgerBytes(4, 4)),
-        new("stream-request", Asking with { Method = new(255) }, new StreamRequest("sparse", true), [6, .. "sparse"u8, 1]),
+        new(
+            "stream-request",
+            Asking with { Method = new(255) },
+            new StreamRequest("sparse", true),
+            Fields(Text(1, "sparse"), Number(2, 1))),
         new("stream", Answering with { Method = new(255) }, new RawMessage(MessageType.Stream)),
-        new("status-request", Asking, new StatusRequest(After: 7, WithSketch: true), [.. Bytes(7L), 1, .. Bytes(0L)]),
+        new("status-request", Asking, new StatusRequest(After: 7, WithSketch: true), Fields(Number(1, 7), Number(2, 1))),
         new("status", Answering, new RawMessage(MessageType.Status), Body: StatusBody()),
         new("call-back-request", Asking, new RawMessage(MessageType.CallBackRequest)),
         new("call-back", Answering, new RawMessage(MessageType.CallBack)),
         new("profile-request", Asking, new RawMessage(MessageType.ProfileRequest)),
         new(
             "profile",
-            Published,
-            new ModelProfile(InfoOf(Published), LedgerOf("snapshot"), HasResidual: true, Size: 4, [2, .. new float[255]]),
-            [2, 4, 4, 0, 1, 0, 1, .. Bytes(4.0), .. Bytes(2f), .. new byte[4 * 255]]),
-        new("blocks-request", Asking, new BlocksRequest(4, IsResidual: true, First: 0, End: 1, Bytes: 99), [.. Bytes(4L), 1, 0, 1, 99, 0]),
+            Answering,
+            new ModelProfile(InfoOf(Answering), LedgerOf("snapshot"), HasResidual: true, Size: 4, [2, .. new float[255]]),
+            Fields(
+                Nested(1, InfoFields), Nested(2, Nested(1, Number(1, 4)), Nested(1, Number(1, 4), Number(2, 1))), Number(3, 1),
+                Fixed(4, 4.0), Nested(5, Bytes(2f), new byte[4 * 255]))),
+        new(
+            "blocks-request",
+            Asking,
+            new BlocksRequest(4, IsResidual: true, First: 0, End: 1, Bytes: 99),
+            Fields(Number(1, 4), Number(2, 1), Number(4, 1), Number(5, 99))),
         new("blocks", Answering, new RawMessage(MessageType.Blocks), Body: [0]),
-        new("address-request", Asking, new AddressRequest(0x3132333435363738), Bytes(0x3132333435363738)),
+        new("address-request", Asking, new AddressRequest(0x3132333435363738), Fixed(1, 0x3132333435363738)),
         new("addresses", Answering, new RawMessage(MessageType.Addresses)),
         new(
             "rank-request",
@@ -133,7 +143,11 @@ internal static class GoldenFrames
             Fields(Number(1, 2), Nested(3, Number(1, 1), Number(2, 4)))),
         new("greeting-request", Asking with { Receiver = 0, Fingerprint = 0 }, Greeting.Request),
         new("greeting", Answering, new Greeting("w2", Clock: 4), Fields(Text(1, "w2"), Fixed(2, 4.0))),
-        new("main-state-request", Asking, new RawMessage(MessageType.MainStateRequest, Written), [0, 0, 4, .. Bytes(0.5), 3, 2, .. "{}"u8]),
+        new(
+            "main-state-request",
+            Asking,
+            new RawMessage(MessageType.MainStateRequest, Written),
+            Nested(5, Fixed(1, 0.5), Number(2, 3), Text(3, "{}"))),
         new("main-state", Answering, new RawMessage(MessageType.MainState)),
         new("manifest-request", Asking, new RawMessage(MessageType.ManifestRequest)),
         new("manifest", Answering, new RawMessage(MessageType.Manifest), Body: Described.Encode()),
@@ -145,6 +159,10 @@ internal static class GoldenFrames
 
     private static WireMessage Offered => Asking with { Sequence = 7, Terms = Terms };
 
+    /// <summary>The description of the model of <see cref="Answering"/> in the schema.</summary>
+    private static byte[] InfoFields =>
+        Fields(Fixed(1, 4.0), Fixed(2, 0x21222325), Fixed(3, 0x21222325), Number(7, 4), Fixed(8, 8f), Fixed(12, 0.5));
+
     private static byte[] Written => MembershipFormat.Encode(new([], null, null) { MainState = new(Progress: 0.5, Revision: 3, "{}") });
 
     private static Manifest Described => new(
@@ -154,7 +172,7 @@ internal static class GoldenFrames
     private static GoldenFrame OfExperiment(string name, MessageType type, WireMessage sender, float factor)
     {
         var experiment = new Experiment([Fingerprint.OfSetting("lr_factor", factor)], isEnforced: true);
-        byte[] fields = [1, 1, 2, 9, .. "lr_factor"u8, 1, .. Bytes(factor)];
+        byte[] fields = Fields(Number(1, 1), Nested(2, Number(1, 2), Text(2, "lr_factor"), Nested(3, Bytes(factor))));
         return new GoldenFrame(name, sender with { Experiment = experiment.Hash }, new RawMessage(type, experiment.Encoded), fields);
     }
 
