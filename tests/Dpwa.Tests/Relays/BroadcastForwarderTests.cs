@@ -43,6 +43,21 @@ public sealed class BroadcastForwarderTests
     }
 
     [Fact]
+    public void A_shared_frame_keeps_its_memory_until_the_last_queue_is_done_with_it()
+    {
+        var frame = Frame.Of(FrameKind.Forwarded, [1], new byte[1000], now: default);
+        Frame shared = frame.Share();
+
+        frame.Dispose();
+        using var next = Frame.Of(FrameKind.Forwarded, [2], new byte[1000], now: default);
+        shared.Dispose();
+        using var last = Frame.Of(FrameKind.Forwarded, [3], new byte[1000], now: default);
+
+        Assert.NotSame(frame.Buffer, next.Buffer);
+        Assert.Same(frame.Buffer, last.Buffer);
+    }
+
+    [Fact]
     public void A_full_queue_drops_its_oldest_frames()
     {
         var outbox = new Outbox();

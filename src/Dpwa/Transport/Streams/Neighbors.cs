@@ -220,6 +220,8 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
     /// </summary>
     public TimeSpan Forward(ulong origin, ReadOnlySpan<byte> broadcast)
     {
+        // All queues share one frame. In a relay, a copy for each of them would make the memory grow with the pairs of workers.
+        Frame? frame = null;
         lock (_lock)
         {
             Span<double> backlogs = stackalloc double[_all.Count];
@@ -229,11 +231,13 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
                 Neighbor neighbor = _all.GetValueAtIndex(i);
                 if (neighbor.Sender is null || !neighbor.Routes.Wanted.Contains(origin))
                     continue;
-                Queue(neighbor, FrameKind.Forwarded, MemoryMarshal.AsBytes(new ReadOnlySpan<ulong>(in origin)), broadcast);
+                frame ??= Frame.Of(FrameKind.Forwarded, MemoryMarshal.AsBytes(new ReadOnlySpan<ulong>(in origin)), broadcast, context.Now);
+                Queue(neighbor, frame.Value.Share());
                 BytesForwarded += broadcast.Length;
                 backlogs[count++] = neighbor.Outbox.Backlog(context.Now);
             }
 
+            frame?.Dispose();
             if (count == 0)
                 return TimeSpan.Zero;
             backlogs[..count].Sort();
@@ -331,10 +335,14 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
 
     private void Queue(Neighbor neighbor, FrameKind kind, ReadOnlySpan<byte> head, ReadOnlySpan<byte> body)
     {
-        if (neighbor.Sender is null)
-            return;
-        neighbor.Outbox.Add(Frame.Of(kind, head, body, context.Now), _queueTimeout, owner.MaxQueuedBytes);
-        neighbor.Sender.Wake();
+        if (neighbor.Sender is not null)
+            Queue(neighbor, Frame.Of(kind, head, body, context.Now));
+    }
+
+    private void Queue(Neighbor neighbor, Frame frame)
+    {
+        neighbor.Outbox.Add(frame, _queueTimeout, owner.MaxQueuedBytes);
+        neighbor.Sender!.Wake();
     }
 
     private void SendRoutes(Neighbor neighbor, Routes routes)

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.IO.Hashing;
+using System.Runtime.InteropServices;
 using static System.Buffers.Binary.BinaryPrimitives;
 
 namespace Dpwa.Transport.Wire;
@@ -45,7 +46,8 @@ internal readonly record struct Frame(byte[] Buffer, int Length, TimeSpan Queued
     {
         int length = head.Length + body.Length;
         int prefix = length << KindBits | (int)kind;
-        byte[] buffer = ArrayPool<byte>.Shared.Rent(HeaderSize + length);
+        byte[] buffer = ArrayPool<byte>.Shared.Rent(HeaderSize + length + sizeof(int));
+        OwnersOf(buffer) = 1;
         head.CopyTo(buffer.AsSpan(HeaderSize));
         body.CopyTo(buffer.AsSpan(HeaderSize + head.Length));
         WriteInt32LittleEndian(buffer, prefix);
@@ -66,7 +68,21 @@ internal readonly record struct Frame(byte[] Buffer, int Length, TimeSpan Queued
     public static bool IsIntact(ReadOnlySpan<byte> header, ReadOnlySpan<byte> content) =>
         ReadUInt32LittleEndian(header[4..]) == ChecksumOf(content, ReadInt32LittleEndian(header));
 
-    public void Dispose() => ArrayPool<byte>.Shared.Return(Buffer);
+    /// <summary>Returns this frame for one more owner, which disposes it too.</summary>
+    public Frame Share()
+    {
+        Interlocked.Increment(ref OwnersOf(Buffer));
+        return this;
+    }
+
+    public void Dispose()
+    {
+        if (Interlocked.Decrement(ref OwnersOf(Buffer)) == 0)
+            ArrayPool<byte>.Shared.Return(Buffer);
+    }
+
+    /// <summary>The reference count is at the end of the buffer, so that a frame needs no object of its own.</summary>
+    private static ref int OwnersOf(byte[] buffer) => ref MemoryMarshal.Cast<byte, int>(buffer.AsSpan())[^1];
 
     private static uint ChecksumOf(ReadOnlySpan<byte> content, int prefix) => (uint)XxHash3.HashToUInt64(content, seed: prefix);
 }
