@@ -107,6 +107,9 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
         RefusalReason? refusal = QueueCall(call, calleeId);
         if (refusal is not null)
             return link.RefuseAsync(refusal.Value);
+
+        // Like a circuit, a waiting call is exempt from the limit. It would evict the connections on which workers hear of their calls.
+        endpoint.Connections.Detach(link);
         return new(call.Done.Task);
     }
 

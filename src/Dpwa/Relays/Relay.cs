@@ -26,7 +26,7 @@ internal sealed class Relay : RankServer, IEndpointOwner
 
     /// <summary>Creates a relay. The caller then lets the endpoint accept connections.</summary>
     public Relay(DpwaOptions options, IHost host)
-        : base(Name, options with { MaxConnections = Math.Max(options.MaxConnections, 4 * options.Discovery!.Gossip!.Value) }, host)
+        : base(Name, options with { MaxConnections = MaxConnectionsFor(options) }, host)
     {
         _addresses = new(Endpoint, transport: Endpoint);
         _forwarder = new(Endpoint, (stream, broadcast) => ModelStore?.Hear(stream, broadcast));
@@ -57,4 +57,7 @@ internal sealed class Relay : RankServer, IEndpointOwner
         var type when ModelStore is not null && !type.IsForAnyone() => ModelStore.AnswerAsync(link),
         _ => base.AnswerAsync(link),
     };
+
+    /// <summary>Leaves room for a few requests and handshakes of each worker. Circuits and streams do not count.</summary>
+    private static int MaxConnectionsFor(DpwaOptions options) => Math.Max(options.MaxConnections, 8 * options.Discovery!.Gossip!.Value);
 }

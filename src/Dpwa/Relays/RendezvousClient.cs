@@ -10,7 +10,7 @@ namespace Dpwa.Relays;
 /// <remarks>
 /// A rendezvous address is an address in the token, at which a relay or a worker may listen. A greeting finds out which. A
 /// circuit is a connection whose bytes the relay passes on to another worker, so that two machines behind NAT can talk.
-/// <see cref="RendezvousSession"/> and <see cref="PeerRelay"/> use this class. It has no mutable state, but connecting may
+/// <see cref="RendezvousSession"/> and <see cref="PeerRelay"/> use this class. Any thread may call it, and connecting may
 /// block the thread.
 /// </remarks>
 internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress address)
@@ -23,6 +23,15 @@ internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress addre
 
     /// <summary>The peer name with which a request accepts the oldest waiting call, instead of placing one.</summary>
     public const string AnyCaller = "";
+
+    /// <summary>The number of handshakes for calls that the workers of a run may have in progress together.</summary>
+    private const int HandshakesOfRun = 64;
+
+    private const int MinHandshakes = 2;
+
+    /// <summary>Has a queue for each handshake that this worker may have in progress.</summary>
+    private readonly RequestQueue _handshakes = new(endpoint.Dispatcher, endpoint.Host);
+    private ulong _calls;
 
     /// <summary>The address, if a relay answers there.</summary>
     public WorkerAddress AsRelay { get; } = address with { Name = Relay.Name };
@@ -66,6 +75,25 @@ internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress addre
         throw new TransportException(failure with { IsRefused = answer.Reason == RefusalReason.Leaving });
     }
 
+    /// <summary>
+    /// Opens the connection for a call. After the start of a run or of its relay, every worker calls all others at once. A relay could
+    /// not tell these handshakes from a flood, and would evict most of them, so each worker starts only a few at a time.
+    /// </summary>
+    private async ValueTask<IDuplex> ConnectInTurnAsync(WorkerAddress relay)
+    {
+        int queues = Math.Max(MinHandshakes, HandshakesOfRun / (1 + endpoint.Peers.Count));
+        ulong queue = Interlocked.Increment(ref _calls) % (ulong)queues;
+        await _handshakes.WaitForTurnAsync(queue).ConfigureAwait(false);
+        try
+        {
+            return await endpoint.Host.ConnectAsync(relay).ConfigureAwait(false);
+        }
+        finally
+        {
+            _handshakes.EndTurn(queue);
+        }
+    }
+
     /// <summary>Opens a connection, sends a request, and reads the response without its body. The caller owns the connection.</summary>
     /// <exception cref="TransportException">There is no valid response.</exception>
     private async ValueTask<(IDuplex Duplex, Envelope Response, byte[] Fields)> CallAsync<T>(WorkerAddress to, Envelope envelope, T request)
@@ -74,7 +102,9 @@ internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress addre
         IDuplex duplex;
         try
         {
-            duplex = await endpoint.Host.ConnectAsync(to).ConfigureAwait(false);
+            // A worker accepts a call at once, because the caller is already waiting.
+            bool isCall = request is CircuitMessage { Peer: not AnyCaller };
+            duplex = await (isCall ? ConnectInTurnAsync(to) : endpoint.Host.ConnectAsync(to)).ConfigureAwait(false);
         }
         catch (TransportException e)
         {
