@@ -70,7 +70,7 @@ internal sealed class RelayCommand : DpwaCommand
         };
         using IDisposable housekeeping = Housekeeping.Start();
         using var quit = new Quit(readsKeys: false, ct);
-        await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, Relay.Name));
+        await using SocketHost host = RelayNetwork.Start(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, Relay.Name));
         string? folder = arguments.GetValue(_keep);
         var relay = new RelayHost(options, host, CreateRelay, StartModelStore);
         if (folder is not null)

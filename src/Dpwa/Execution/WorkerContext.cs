@@ -81,10 +81,10 @@ internal class WorkerContext
         Log.OneSidedSwap(NameOf(peer), why);
     }
 
-    /// <summary>Logs an unexpected exception, and returns it as a failure.</summary>
+    /// <summary>Returns an unexpected exception as a failure. It is logged ever more rarely, because a client may repeat it.</summary>
     public Failure Unexpected(Exception error)
     {
-        Log.InternalError(error);
+        Log.Sometimes("internal error", error.GetType().Name)?.InternalError(error);
         return new(FailureKind.Closed, $"an internal error ended the exchange: {error.Message}");
     }
 

@@ -6,7 +6,8 @@ namespace Dpwa.Relays;
 /// <summary>Copies the bytes of two connections to each other. It buffers one piece, so a slow receiver slows its sender down.</summary>
 internal static class Circuit
 {
-    private const int Piece = 64 * 1024;
+    /// <summary>A stalled circuit holds a piece twice, plain and encrypted. With the overhead of TLS, each fits into 32 KiB.</summary>
+    private const int Piece = 30 * 1024;
 
     /// <summary>The number of timeouts for which a receiver may take nothing. The workers give up long before.</summary>
     private const int MaxStall = 10;
@@ -36,7 +37,7 @@ internal static class Circuit
             // An idle circuit holds no thread and no buffer.
             await from.Duplex.WhenReadableAsync().ConfigureAwait(false);
             byte[] buffer = ArrayPool<byte>.Shared.Rent(Piece);
-            int count = (await from.Duplex.MoveAsync(default, buffer).ConfigureAwait(false)).Received;
+            int count = (await from.Duplex.MoveAsync(default, buffer.AsMemory(0, Piece)).ConfigureAwait(false)).Received;
             bool isSent = await TrySendAsync(to, buffer.AsMemory(0, count)).ConfigureAwait(false);
             ArrayPool<byte>.Shared.Return(buffer);
 

@@ -34,7 +34,7 @@ public sealed class RelaySocketTests : IAsyncDisposable
 
     public RelaySocketTests()
     {
-        _host = new(_options, Relay.Name);
+        _host = new(_options, Identities.Of(Relay.Name), ThreadModel.Pooled);
         _relay = new(_options with { MaxConnections = MaxConnections }, _host);
         int port = DuplexPair.PortOf(_host.Listen(new(Relay.Name, "127.0.0.1", 0), _relay.Endpoint.Connections.AcceptedAsync)[0]);
         _address = new("", "127.0.0.1", port);

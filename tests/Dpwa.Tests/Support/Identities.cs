@@ -80,6 +80,17 @@ internal static class Identities
         return Signed(name, request, key);
     }
 
+    /// <summary>Returns an identity whose certificate has these extensions, and an issuer that nobody knows.</summary>
+    public static WorkerIdentity Stranger(string name, params X509Extension[] extensions)
+    {
+        ECDsa key = NewKey();
+        var request = new CertificateRequest($"CN={name}", key, HashAlgorithmName.SHA256);
+        Array.ForEach(extensions, request.CertificateExtensions.Add);
+        X509Certificate2 signed = request.Create(
+            new X500DistinguishedName("CN=nobody"), X509SignatureGenerator.CreateForECDsa(NewKey()), Now.AddDays(-1), Now.AddDays(1), [1]);
+        return new(name, signed.CopyWithPrivateKey(key), Authority);
+    }
+
     private static WorkerIdentity Certified(string name, DateTimeOffset from, DateTimeOffset until) =>
         new(name, Certificates.Worker(Authority, name, NewKey(), from, until), Authority);
 

@@ -15,6 +15,10 @@ internal static class LinkEndReport
         Failure failure = link.End.Failure;
         if (!link.End.IsReported && IsMisbehavior(failure))
             ReportRejected(endpoint, link, failure);
+
+        // A client that hangs up during its handshake is not logged, because a peer that shuts down does that too.
+        if (failure.Kind == FailureKind.Closed && link is { Peer: 0, Duplex.Identity: null })
+            endpoint.CountRejection(failure.Kind);
         if (failure.Kind == FailureKind.Leaving)
             NoteGoodbye(endpoint, link);
     }
@@ -38,7 +42,7 @@ internal static class LinkEndReport
     /// <summary>Reports a client that misbehaves. Each one is counted, but only the first of its kind is logged.</summary>
     private static void ReportRejected(RpcEndpoint endpoint, Link link, in Failure failure)
     {
-        DpwaMeter.ClientRejected(endpoint.Name, failure.Kind.ToString());
+        endpoint.CountRejection(failure.Kind);
         string client = endpoint.Peers.Find(link.Peer)?.Name ?? "a client";
         endpoint.Log.Once("rejected", $"{failure.Kind} {failure.Identity}")?.ClientRejected(client, failure.Kind, failure.Text);
     }

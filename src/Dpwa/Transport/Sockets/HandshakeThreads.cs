@@ -4,7 +4,8 @@ namespace Dpwa.Transport.Sockets;
 /// Limits the number of threads that serve clients before their first response. Otherwise, a flood of handshakes would
 /// start threads faster than they finish, and starve the training of CPU time.
 /// </summary>
-internal sealed class HandshakeThreads
+/// <param name="start">Runs work on another thread.</param>
+internal sealed class HandshakeThreads(Action<Action> start)
 {
     public const int Limit = 4;
 
@@ -42,7 +43,7 @@ internal sealed class HandshakeThreads
         Run(work);
     }
 
-    private void Run(Action first) => DedicatedThreads.Start(() =>
+    private void Run(Action first) => start(() =>
     {
         s_counting = this;
         for (Action? work = first; work is not null; work = s_counting?.Next())

@@ -4,7 +4,7 @@ using System.Net.Sockets;
 namespace Dpwa.Transport.Sockets;
 
 /// <summary>
-/// One thread that waits for all idle connections of the process, so that each costs no more than its socket.
+/// One thread that waits for all idle connections of the workers in a process, so that each costs no more than its socket.
 /// </summary>
 /// <remarks>
 /// Asynchronous sockets are not an option: after the first asynchronous call, .NET involves other threads in all calls on
@@ -13,7 +13,7 @@ namespace Dpwa.Transport.Sockets;
 internal static class IdleSockets
 {
     private static readonly Lock Gate = new();
-    private static readonly Dictionary<Socket, NonBlockingSocket> Idle = [];
+    private static readonly Dictionary<Socket, DedicatedSocket> Idle = [];
 
     /// <summary>
     /// A loopback UDP socket that sends to itself to interrupt the thread's wait. This works on all operating systems.
@@ -22,7 +22,7 @@ internal static class IdleSockets
     private static bool _hasStarted;
 
     /// <summary>Resumes a connection as soon as data has arrived, or it has ended.</summary>
-    public static void Add(NonBlockingSocket socket)
+    public static void Add(DedicatedSocket socket)
     {
         lock (Gate)
         {
@@ -62,10 +62,10 @@ internal static class IdleSockets
         }
     }
 
-    private static NonBlockingSocket? Take(Socket socket)
+    private static DedicatedSocket? Take(Socket socket)
     {
         lock (Gate)
-            return Idle.Remove(socket, out NonBlockingSocket? idle) ? idle : null;
+            return Idle.Remove(socket, out DedicatedSocket? idle) ? idle : null;
     }
 
     private static Socket NewWaker()

@@ -1,7 +1,6 @@
 using System.Buffers.Binary;
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Execution;
 using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Transport.Sockets;
@@ -10,8 +9,12 @@ namespace Dpwa.Transport.Sockets;
 /// A connected socket whose sends and receives never block. Waiting is a separate call, so that one
 /// thread can move both directions, and an idle connection needs no thread.
 /// </summary>
-internal sealed class NonBlockingSocket : IDisposable
+/// <remarks>The subclasses differ in how they wait, according to the <see cref="ThreadModel"/>.</remarks>
+internal abstract class NonBlockingSocket : IDisposable
 {
+    /// <summary>The longest time for which a thread blocks before it checks the connection again.</summary>
+    protected static readonly TimeSpan MaxPollTime = TimeSpan.FromSeconds(2);
+
     // IPPROTO_TCP and TCP_CONGESTION on Linux.
     private const int TcpProtocol = 6;
     private const int TcpCongestion = 13;
@@ -22,31 +25,20 @@ internal sealed class NonBlockingSocket : IDisposable
     /// <summary>The time that a rejected peer has to read the reason, and to close the connection.</summary>
     private static readonly TimeSpan LingerTime = TimeSpan.FromSeconds(1);
 
-    /// <summary>How long a thread waits for data before it hands the socket to <see cref="IdleSockets"/>.</summary>
-    private static readonly TimeSpan MaxPollTime = TimeSpan.FromSeconds(2);
-
-    /// <summary>
-    /// Held by the thread that starts or resumes this connection, until its call stack has unwound. Otherwise, an await
-    /// could complete synchronously, and a client that does not read would block the accept thread, or the continuation
-    /// would run on the thread pool.
-    /// </summary>
-    private readonly Lock _running = new();
     private readonly Socket _socket;
     private readonly List<Socket> _readable = new(1);
     private readonly List<Socket> _writable = new(1);
-    private readonly InlineSignal _arrival;
     private CancellationTokenRegistration _end;
     private volatile bool _isAborted;
     private volatile bool _isDisposed;
 
     /// <param name="socket">The socket, which is disposed with this object.</param>
     /// <param name="isAccepted">Whether a client has opened the connection.</param>
-    public NonBlockingSocket(Socket socket, bool isAccepted)
+    protected NonBlockingSocket(Socket socket, bool isAccepted)
     {
         _socket = socket;
         IsPending = isAccepted;
         Source = SourceOf(socket.RemoteEndPoint);
-        _arrival = new InlineSignal(() => IdleSockets.Add(this));
         socket.Blocking = false;
 
         // Messages are either short or long. Waiting to combine small packets would only add latency.
@@ -67,8 +59,8 @@ internal sealed class NonBlockingSocket : IDisposable
     /// <summary>Counts this socket from when it is aborted until it is disposed; or null.</summary>
     public AbortedSockets? Aborted { get; init; }
 
-    /// <summary>Runs the continuations while the connection <see cref="IsPending"/>; or null.</summary>
-    public HandshakeThreads? Handshakes { get; init; }
+    /// <summary>Whether the connection keeps its send buffer while it has nothing to send.</summary>
+    public abstract bool KeepsBuffers { get; }
 
     public bool IsAborted => _isAborted;
 
@@ -85,7 +77,8 @@ internal sealed class NonBlockingSocket : IDisposable
     }
 
     /// <summary>Sends as many bytes as fit into the socket's buffer. Returns false if the connection has ended.</summary>
-    public bool TrySend(ReadOnlySpan<byte> bytes, out int sent)
+    /// <remarks>The next call must continue with the bytes that were not sent.</remarks>
+    public virtual bool TrySend(ReadOnlySpan<byte> bytes, out int sent)
     {
         sent = 0;
         try
@@ -115,7 +108,7 @@ internal sealed class NonBlockingSocket : IDisposable
     }
 
     /// <summary>Blocks the thread until something can be sent or received. It may also return earlier.</summary>
-    public void Wait(bool sends, bool receives)
+    public void Block(bool sends, bool receives)
     {
         HandshakeThreads.Leave();
         if (!sends || !receives)
@@ -131,55 +124,30 @@ internal sealed class NonBlockingSocket : IDisposable
         Socket.Select(_readable, _writable, null, MaxPollTime);
     }
 
-    /// <summary>
-    /// Waits until data has arrived, or the connection has ended. After two seconds it no longer blocks the thread, and
-    /// continues on another one.
-    /// </summary>
-    public ValueTask WhenReadableAsync()
-    {
-        if (IsPending)
-            return _arrival.WaitAsync();
-        bool isReadable = _socket.Poll(MaxPollTime, SelectMode.SelectRead);
-        if (isReadable || _isAborted)
-            return default;
-        return _arrival.WaitAsync();
-    }
+    /// <summary>Waits in the middle of a transfer until something can be sent or received. It may also return earlier.</summary>
+    public abstract ValueTask WaitAsync(bool sends, bool receives);
+
+    /// <summary>Waits until data has arrived, or the connection has ended. That may take hours.</summary>
+    public abstract ValueTask WhenReadableAsync();
+
+    /// <summary>Lets other connections use this thread from time to time, if they share it. Call it before each transfer.</summary>
+    public virtual ValueTask ShareThreadAsync() => default;
 
     /// <summary>Starts to serve this connection on the calling thread, until it has to wait for data.</summary>
-    public void Run(Action begin)
-    {
-        lock (_running)
-            begin();
-    }
-
-    /// <summary>Runs the continuation that waits for data, on another thread.</summary>
-    public void Continue()
-    {
-        if (IsPending && Handshakes is not null)
-            Handshakes.Start(Resume);
-        else
-            DedicatedThreads.Start(Resume);
-
-        void Resume()
-        {
-            lock (_running)
-                _arrival.Resume();
-        }
-    }
+    public virtual void Run(Action begin) => begin();
 
     /// <summary>
     /// Ends sending, and waits a moment for the peer to close the connection. Closing it while data arrives would discard the last bytes
     /// sent.
     /// </summary>
-    public void Linger()
+    public async ValueTask LingerAsync()
     {
-        HandshakeThreads.Leave();
         Shutdown(SocketShutdown.Send);
-        Span<byte> ignored = stackalloc byte[1024];
+        byte[] ignored = new byte[1024];
         int left = LingerBytes;
         while (left > 0 && !_isAborted)
         {
-            if (!_socket.Poll(LingerTime, SelectMode.SelectRead))
+            if (!await IsReadableWithinAsync(LingerTime).ConfigureAwait(false))
                 return;
             if (!TryReceive(ignored, out int count))
                 return;
@@ -193,12 +161,10 @@ internal sealed class NonBlockingSocket : IDisposable
         _isAborted = true;
         Aborted?.Add(this);
         Shutdown(SocketShutdown.Both);
-
-        // Not every system wakes waiting threads when this side ends the connection.
-        IdleSockets.Wake();
+        Interrupt();
     }
 
-    public void Dispose()
+    public virtual void Dispose()
     {
         _end.Dispose();
         OpenSockets.Close(_socket);
@@ -212,6 +178,12 @@ internal sealed class NonBlockingSocket : IDisposable
         IPAddress address = (remote as IPEndPoint)?.Address.MapToIPv6() ?? IPAddress.IPv6None;
         return BinaryPrimitives.ReadUInt64BigEndian(address.GetAddressBytes().AsSpan(address.IsIPv4MappedToIPv6 ? sizeof(ulong) : 0));
     }
+
+    /// <summary>Returns true as soon as data has arrived or the connection has ended, and false after a time.</summary>
+    protected abstract ValueTask<bool> IsReadableWithinAsync(TimeSpan time);
+
+    /// <summary>Ends the waits, because not every system does that when this side ends the connection.</summary>
+    protected abstract void Interrupt();
 
     private void Shutdown(SocketShutdown how)
     {

@@ -24,7 +24,7 @@ internal static class SocketConnector
         try
         {
             Socket? tunnel = proxy is null ? null : TryConnect(proxy, worker, cancellationToken, out proxyFailure);
-            return new(tunnel ?? ConnectToAny(worker, cancellationToken), isAccepted: false);
+            return new DedicatedSocket(tunnel ?? ConnectToAny(worker, cancellationToken), isAccepted: false);
         }
         catch (Exception e) when (e is SocketException or OperationCanceledException)
         {

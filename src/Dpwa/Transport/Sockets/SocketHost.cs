@@ -1,24 +1,25 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Net;
+using System.Net.Sockets;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
 
 namespace Dpwa.Transport.Sockets;
 
-/// <summary>Runs a worker with sockets and threads. With an identity, all connections are encrypted.</summary>
+/// <summary>Runs a worker or a relay with sockets and threads. With an identity, all connections are encrypted.</summary>
 /// <remarks>
-/// This is the real network behind <see cref="IHost"/>, which the simulator replaces. Work runs on
-/// <see cref="DedicatedThreads"/>, where it may block, so connecting is synchronous despite its signature. The host counts
-/// the running work, so that disposal can wait for it.
+/// This is the real network behind <see cref="IHost"/>, which the simulator replaces. A worker's work runs on
+/// <see cref="DedicatedThreads"/>, where it may block, so connecting is synchronous despite its signature. A relay never connects.
+/// The host counts the running work, so that disposal can wait for it.
 /// </remarks>
-internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) : INetwork
+internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity, ThreadModel threads = ThreadModel.Dedicated) : INetwork
 {
     /// <summary>The timeout for connections to end when the worker shuts down.</summary>
     private static readonly TimeSpan ShutdownTimeout = TimeSpan.FromSeconds(2);
 
     private readonly List<SocketListener> _listeners = [];
     private readonly AbortedSockets _aborted = new();
-    private readonly HandshakeThreads _handshakes = new();
+    private readonly HandshakeThreads _handshakes = new(work => Start(threads, work));
     private readonly CancellationTokenSource _closing = new();
     private readonly TaskCompletionSource _over = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
@@ -31,12 +32,12 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
     {
     }
 
-    public TimeProvider Time { get; } = DedicatedTimers.For(options.TimeProvider);
+    public TimeProvider Time { get; } = threads == ThreadModel.Pooled ? options.TimeProvider : DedicatedTimers.For(options.TimeProvider);
 
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator has another host.")]
     public async ValueTask YieldAsync() => await Task.Yield();
 
-    public void Run(Func<ValueTask> work) => DedicatedThreads.Start(() => Begin(work));
+    public void Run(Func<ValueTask> work) => Start(threads, () => Begin(work));
 
     public bool TryRunInParallel(int count, Action<int> action) => Parallel.For(0, count, DedicatedThreads.Cores, action).IsCompleted;
 
@@ -44,7 +45,7 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
     {
         var listener = SocketListener.Listen(self, client =>
         {
-            var socket = new NonBlockingSocket(client, isAccepted: true) { Aborted = _aborted, Handshakes = _handshakes };
+            NonBlockingSocket socket = Adopt(client);
             IDuplex duplex = Open(socket, $"{client.RemoteEndPoint}");
             socket.Run(() => Begin(() => accepted(duplex)));
             _aborted.WaitUntilFew();
@@ -55,7 +56,7 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
 
     public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer) => ConnectAsync(peer, options.Timeout);
 
-    public ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan timeout)
+    public async ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan timeout)
     {
         // The caller's timeout limits only the TCP connection. The configured one also covers the TLS handshake.
         using var totalTimeout = new CancellationTokenSource(options.Timeout, Time);
@@ -69,8 +70,8 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
         {
             duplex = Open(SocketConnector.Connect(peer, proxy, connectTimeout.Token), $"{peer}");
             if (duplex is TlsDuplex encrypted)
-                encrypted.Authenticate(peer.Name is "" ? null : peer.Name, totalTimeout.Token);
-            return new(duplex);
+                await encrypted.AuthenticateAsync(peer.Name is "" ? null : peer.Name, totalTimeout.Token).ConfigureAwait(false);
+            return duplex;
         }
         catch (TransportException e) when (duplex is null && connectTimeout.IsCancellationRequested)
         {
@@ -95,6 +96,14 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
         return new(_over.Task);
     }
 
+    private static void Start(ThreadModel threads, Action work)
+    {
+        if (threads == ThreadModel.Pooled)
+            ThreadPool.UnsafeQueueUserWorkItem(static work => work(), work, preferLocal: false);
+        else
+            DedicatedThreads.Start(work);
+    }
+
     /// <summary>Starts work, and returns when it waits. An exception would be a bug, and ends the process.</summary>
     private async void Begin(Func<ValueTask> work)
     {
@@ -108,6 +117,10 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity) 
         if (Interlocked.Decrement(ref _running) == 0)
             _over.TrySetResult();
     }
+
+    private NonBlockingSocket Adopt(Socket client) => threads == ThreadModel.Pooled
+        ? new PooledSocket(client, _handshakes) { Aborted = _aborted }
+        : new DedicatedSocket(client, isAccepted: true) { Aborted = _aborted, Handshakes = _handshakes };
 
     private IDuplex Open(NonBlockingSocket socket, string remote)
     {

@@ -10,17 +10,23 @@ namespace Dpwa.Transport.Sockets;
 /// </summary>
 internal sealed class SocketStream(NonBlockingSocket socket) : Stream
 {
+    /// <summary>More than TLS adds to the bytes of one write: a header and a tag for each record.</summary>
+    public const int MaxOverhead = 1024;
+
+    /// <summary>Guards the buffer, because a read may write too: TLS answers some records itself.</summary>
+    private readonly Lock _lock = new();
     private readonly InlineSignal _arrival = new();
-    private readonly ArrayBufferWriter<byte> _written = new();
     private readonly byte[] _first = new byte[4];
     private int _firstCount;
+    private byte[] _buffer = [];
+    private int _written;
     private int _flushed;
 
     /// <summary>Whether the handshake was answered with an unencrypted message of this protocol.</summary>
     public bool IsPlain => _first.AsSpan().SequenceEqual("DPWA"u8);
 
     /// <summary>The number of bytes that wait for <see cref="TryFlush"/>.</summary>
-    public int Unsent => _written.WrittenCount - _flushed;
+    public int Unsent => _written - _flushed;
 
     public override bool CanRead => true;
 
@@ -43,21 +49,41 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
     /// <exception cref="IOException">The connection has ended.</exception>
     public bool TryFlush()
     {
-        if (!socket.TrySend(_written.WrittenSpan[_flushed..], out int sent))
-            throw new IOException("the connection is closed");
-        _flushed += sent;
-        if (Unsent > 0)
-            return false;
-        _written.ResetWrittenCount();
-        _flushed = 0;
-        return true;
+        lock (_lock)
+        {
+            if (!socket.TrySend(_buffer.AsSpan(_flushed.._written), out int sent))
+                throw new IOException("the connection is closed");
+            _flushed += sent;
+            if (Unsent > 0)
+                return false;
+            _written = 0;
+            _flushed = 0;
+            if (!socket.KeepsBuffers)
+                ReplaceBuffer([]);
+            return true;
+        }
+    }
+
+    /// <summary>Waits until the socket has accepted the buffered bytes.</summary>
+    /// <exception cref="IOException">The connection has ended.</exception>
+    public async ValueTask DrainAsync()
+    {
+        while (!TryFlush())
+            await socket.WaitAsync(sends: true, receives: false).ConfigureAwait(false);
+    }
+
+    /// <summary>Makes room for bytes that are about to be encrypted, so that the buffer does not grow record by record.</summary>
+    public void Expect(int count)
+    {
+        lock (_lock)
+            Reserve(count + MaxOverhead);
     }
 
     public override int Read(Span<byte> buffer)
     {
         int count = 0;
         while (!buffer.IsEmpty && socket.TryReceive(buffer, out count) && count == 0)
-            socket.Wait(sends: false, receives: true);
+            socket.Block(sends: false, receives: true);
 
         // Keep the first bytes, so that a failed handshake can tell whether the peer does not use encryption.
         int prefixLength = Math.Min(count, _first.Length - _firstCount);
@@ -77,7 +103,15 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
         return count;
     }
 
-    public override void Write(ReadOnlySpan<byte> buffer) => _written.Write(buffer);
+    public override void Write(ReadOnlySpan<byte> buffer)
+    {
+        lock (_lock)
+        {
+            Reserve(buffer.Length);
+            buffer.CopyTo(_buffer.AsSpan(_written));
+            _written += buffer.Length;
+        }
+    }
 
     public override void Write(byte[] buffer, int offset, int count) => Write(buffer.AsSpan(offset, count));
 
@@ -90,7 +124,7 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
     public override void Flush()
     {
         while (!TryFlush())
-            socket.Wait(sends: true, receives: false);
+            socket.Block(sends: true, receives: false);
     }
 
     public override Task FlushAsync(CancellationToken cancellationToken) => Task.CompletedTask;
@@ -98,4 +132,17 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
     public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
 
     public override void SetLength(long value) => throw new NotSupportedException();
+
+    private void Reserve(int count)
+    {
+        if (_written + count > _buffer.Length)
+            ReplaceBuffer(ArrayPool<byte>.Shared.Rent(_written + count));
+    }
+
+    private void ReplaceBuffer(byte[] buffer)
+    {
+        _buffer.AsSpan(0, _written).CopyTo(buffer);
+        ArrayPool<byte>.Shared.Return(_buffer);
+        _buffer = buffer;
+    }
 }

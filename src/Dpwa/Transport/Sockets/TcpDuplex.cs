@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+using Dpwa.Execution;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
 
@@ -26,8 +28,10 @@ internal sealed class TcpDuplex(NonBlockingSocket socket, string remote) : IDupl
 
     public ValueTask WhenReadableAsync() => socket.WhenReadableAsync();
 
-    public ValueTask<Moved> MoveAsync(ReadOnlyMemory<byte> send, Memory<byte> receive)
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    public async ValueTask<Moved> MoveAsync(ReadOnlyMemory<byte> send, Memory<byte> receive)
     {
+        await socket.ShareThreadAsync().ConfigureAwait(false);
         while (true)
         {
             int sent = 0;
@@ -37,10 +41,10 @@ internal sealed class TcpDuplex(NonBlockingSocket socket, string remote) : IDupl
             if (!receive.IsEmpty && !socket.TryReceive(receive.Span, out received))
                 return default;
             if (received > 0 && !_hasReceived)
-                ThrowIfEncrypted(receive.Span[0]);
+                await ThrowIfEncryptedAsync(receive.Span[0]).ConfigureAwait(false);
             if (sent > 0 || received > 0)
-                return new(new Moved(sent, received));
-            socket.Wait(!send.IsEmpty, !receive.IsEmpty);
+                return new Moved(sent, received);
+            await socket.WaitAsync(!send.IsEmpty, !receive.IsEmpty).ConfigureAwait(false);
         }
     }
 
@@ -49,13 +53,13 @@ internal sealed class TcpDuplex(NonBlockingSocket socket, string remote) : IDupl
     public void Dispose() => socket.Dispose();
 
     /// <summary>Tells a peer that encrypts that this worker does not, because otherwise neither side would know why it fails.</summary>
-    private void ThrowIfEncrypted(byte first)
+    private async ValueTask ThrowIfEncryptedAsync(byte first)
     {
         _hasReceived = true;
         if (first != TlsHandshake.FirstByte)
             return;
         socket.TrySend(IdentityFailures.Message(IdentityFault.Encrypted), out _);
-        socket.Linger();
+        await socket.LingerAsync().ConfigureAwait(false);
         throw new TransportException(IdentityFailures.Detected(remote, IdentityFault.Encrypted));
     }
 }

@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Net.Security;
 using System.Runtime.CompilerServices;
+using Dpwa.Execution;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
 
@@ -56,12 +57,12 @@ internal sealed class TlsDuplex : IDuplex
 
     /// <summary>Performs the handshake of the side that has connected. Without an expected name, any member may answer.</summary>
     /// <exception cref="TransportException">The other side is not the expected worker, or rejects this one.</exception>
-    public void Authenticate(string? expected, CancellationToken cancellationToken)
+    public async ValueTask AuthenticateAsync(string? expected, CancellationToken cancellationToken)
     {
         try
         {
             using CancellationTokenRegistration giveUp = cancellationToken.Register(Abort);
-            Identity = _handshake.Connect(expected);
+            Identity = await _handshake.ConnectAsync(expected).ConfigureAwait(false);
         }
         catch
         {
@@ -93,11 +94,10 @@ internal sealed class TlsDuplex : IDuplex
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder))]
     public async ValueTask WhenReadableAsync()
     {
-        while (_isAccepting)
+        if (_isAccepting)
         {
-            await _socket.WhenReadableAsync().ConfigureAwait(false);
-            _isAccepting = !_handshake.TryAccept(out string? name);
-            Identity = name;
+            _isAccepting = false;
+            Identity = await _handshake.AcceptAsync().ConfigureAwait(false);
         }
 
         while (Identity is not null && !PollRead())
@@ -105,9 +105,11 @@ internal sealed class TlsDuplex : IDuplex
     }
 
     /// <inheritdoc/>
-    /// <remarks>This blocks the calling thread. The default result has zero bytes, which means that the connection has ended.</remarks>
-    public ValueTask<Moved> MoveAsync(ReadOnlyMemory<byte> send, Memory<byte> receive)
+    /// <remarks>In a worker, this blocks the calling thread.</remarks>
+    [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
+    public async ValueTask<Moved> MoveAsync(ReadOnlyMemory<byte> send, Memory<byte> receive)
     {
+        await _socket.ShareThreadAsync().ConfigureAwait(false);
         try
         {
             while (Identity is not null)
@@ -122,8 +124,8 @@ internal sealed class TlsDuplex : IDuplex
                 }
 
                 if (sent > 0 || received > 0)
-                    return new(new Moved(sent, received));
-                _socket.Wait(!send.IsEmpty, !receive.IsEmpty);
+                    return new Moved(sent, received);
+                await _socket.WaitAsync(!send.IsEmpty, !receive.IsEmpty).ConfigureAwait(false);
             }
         }
         catch (Exception e) when (TlsHandshake.IsEnd(e))
@@ -153,6 +155,7 @@ internal sealed class TlsDuplex : IDuplex
             if (_encrypted == 0)
             {
                 _encrypted = Math.Min(bytes.Length, Piece);
+                _stream.Expect(_encrypted);
                 _tls.Write(bytes.Span[.._encrypted]);
             }
 

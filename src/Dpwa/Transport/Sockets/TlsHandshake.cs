@@ -3,6 +3,7 @@ using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
+using Dpwa.Configuration;
 using Dpwa.Transport.Security;
 using static System.Net.Security.TlsCipherSuite;
 
@@ -25,7 +26,6 @@ internal sealed class TlsHandshake(
     private const byte Plain = (byte)'D';
 
     private readonly PeerCertificate _client = new(remote, expected: null, time);
-    private Task? _accepting;
 
     /// <summary>Whether a client has sent a complete ClientHello, and this side has answered it.</summary>
     public bool HasAnswered { get; private set; }
@@ -48,7 +48,7 @@ internal sealed class TlsHandshake(
 
     /// <summary>Performs the handshake of the side that has connected. Returns the peer's name.</summary>
     /// <exception cref="TransportException">The peer is not the expected worker, or the handshake has failed.</exception>
-    public string Connect(string? expected)
+    public async ValueTask<string> ConnectAsync(string? expected)
     {
         var peer = new PeerCertificate(remote, expected, time);
         try
@@ -65,66 +65,71 @@ internal sealed class TlsHandshake(
                 CertificateChainPolicy = Certificates.Policy(identity.Authority, time.GetUtcNow()),
                 RemoteCertificateValidationCallback = peer.Check,
             });
-            return Approve(peer);
+            return await ApproveAsync(peer).ConfigureAwait(false);
         }
-        catch (Exception e) when (IsEnd(e))
+        catch (Exception e) when (e is not TransportException)
         {
             if (stream.IsPlain)
                 throw new TransportException(IdentityFailures.Told(remote, IdentityFault.Encrypted), e);
-            if (e is AuthenticationException)
-                throw new TransportException(Failed(e), e);
-            throw new TransportException(new Failure(FailureKind.Closed, $"{remote} closed the connection during the TLS handshake"), e);
+            throw new TransportException(FailureOf(e), e);
         }
     }
 
-    /// <summary>
-    /// Continues the server side of the handshake with the bytes that have arrived. Returns false if it needs more. It
-    /// never blocks for them, so an unauthenticated client holds no thread.
-    /// </summary>
-    /// <param name="name">The peer's name; null until the handshake is complete, and if the connection has ended.</param>
+    /// <summary>Performs the handshake of the side that has accepted. It holds no thread while it waits for the client's bytes.</summary>
+    /// <returns>The peer's name; null if the client has left without sending anything, or this side has ended the connection.</returns>
     /// <exception cref="TransportException">The peer was rejected, or the handshake has failed.</exception>
-    public bool TryAccept(out string? name)
+    public async ValueTask<string?> AcceptAsync()
     {
-        name = null;
         try
         {
-            if (_accepting is null)
-            {
-                Span<byte> first = stackalloc byte[1];
-                if (socket.IsAborted || !socket.TryReceive(first, out int count, SocketFlags.Peek))
-                    return true;
-                if (count == 0)
-                    return false;
-                ThrowUnlessTls(first[0]);
-                _accepting = AuthenticateAsServerAsync();
-            }
-
-            stream.Continue();
-            if (!_accepting.IsCompleted)
+            if (await PeekAsync().ConfigureAwait(false) is not { } first)
+                return null;
+            await ThrowUnlessTlsAsync(first).ConfigureAwait(false);
+            Task handshake = AuthenticateAsServerAsync();
+            while (!handshake.IsCompleted)
             {
                 HasAnswered |= stream.Unsent > 0;
-                stream.Flush();
-                return false;
+                await stream.DrainAsync().ConfigureAwait(false);
+                await socket.WhenReadableAsync().ConfigureAwait(false);
+                stream.Continue();
             }
 
-            ThrowIfFailed(_accepting);
-            name = Approve(_client);
-            return true;
+            // After a failure, this sends the alert that tells the client why.
+            await stream.DrainAsync().ConfigureAwait(false);
+            await handshake.ConfigureAwait(false);
+            return await ApproveAsync(_client).ConfigureAwait(false);
         }
-        catch (Exception e) when (IsEnd(e))
+        catch (Exception e) when (e is not TransportException)
         {
-            return true;
+            if (socket.IsAborted)
+                return null;
+            throw new TransportException(FailureOf(e), e);
         }
     }
 
-    private void ThrowUnlessTls(byte first)
+    /// <summary>Waits for the client's first byte, and leaves it in the socket. Returns null if the connection has ended.</summary>
+    private async ValueTask<byte?> PeekAsync()
+    {
+        byte[] first = new byte[1];
+        int count = 0;
+        while (count == 0)
+        {
+            await socket.WhenReadableAsync().ConfigureAwait(false);
+            if (socket.IsAborted || !socket.TryReceive(first, out count, SocketFlags.Peek))
+                return null;
+        }
+
+        return first[0];
+    }
+
+    private async ValueTask ThrowUnlessTlsAsync(byte first)
     {
         if (first == FirstByte)
             return;
         if (first != Plain)
             throw new TransportException(new Failure(FailureKind.Protocol, $"{remote} does not speak the Dpwa protocol"));
         socket.TrySend(IdentityFailures.Message(IdentityFault.NotEncrypted, identity.Name), out _);
-        socket.Linger();
+        await socket.LingerAsync().ConfigureAwait(false);
         throw new TransportException(IdentityFailures.Detected(remote, IdentityFault.NotEncrypted));
     }
 
@@ -140,27 +145,22 @@ internal sealed class TlsHandshake(
         RemoteCertificateValidationCallback = _client.Check,
     });
 
-    private void ThrowIfFailed(Task handshake)
+    /// <summary>
+    /// Describes any exception of a handshake. The TLS library parses a stranger's bytes, and does not document everything that it
+    /// throws for them, so no exception counts as an internal error.
+    /// </summary>
+    private Failure FailureOf(Exception e)
     {
-        try
-        {
-            handshake.GetAwaiter().GetResult();
-        }
-        catch (AuthenticationException e)
-        {
-            // The alert tells the client why.
-            stream.Flush();
-            throw new TransportException(Failed(e), e);
-        }
+        if (IsEnd(e) && e is not AuthenticationException)
+            return new(FailureKind.Closed, $"{remote} closed the connection during the TLS handshake");
+        string reason = UntrustedText.Printable((e.InnerException ?? e).Message);
+        return new(FailureKind.NotAuthenticated, $"the TLS handshake with {remote} failed: {reason}");
     }
 
-    private Failure Failed(Exception e) =>
-        new(FailureKind.NotAuthenticated, $"the TLS handshake with {remote} failed: {(e.InnerException ?? e).Message}");
-
     /// <summary>Returns the name of a peer with a valid certificate, and tells any other why it is rejected.</summary>
-    private string Approve(PeerCertificate peer)
+    private async ValueTask<string> ApproveAsync(PeerCertificate peer)
     {
-        stream.Flush();
+        await stream.DrainAsync().ConfigureAwait(false);
         if (!IsStrong)
         {
             throw new TransportException(new(
@@ -173,8 +173,8 @@ internal sealed class TlsHandshake(
         try
         {
             tls.Write(IdentityFailures.Message(peer.Fault.Identity, identity.Name));
-            stream.Flush();
-            socket.Linger();
+            await stream.DrainAsync().ConfigureAwait(false);
+            await socket.LingerAsync().ConfigureAwait(false);
         }
         catch (Exception e) when (IsEnd(e))
         {

@@ -6,7 +6,7 @@ using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Tests.Transport.Sockets;
 
-/// <summary>Both ends of a connection between two hosts.</summary>
+/// <summary>Both ends of a connection. The thread model applies to the server, which has accepted it.</summary>
 internal sealed class DuplexPair : IAsyncDisposable
 {
     private static readonly DpwaOptions Options = new() { Timeout = TimeSpan.FromSeconds(20) };
@@ -19,10 +19,10 @@ internal sealed class DuplexPair : IAsyncDisposable
 
     public IDuplex Server { get; }
 
-    public static async Task<DuplexPair> Open(bool encrypts, string address = "127.0.0.1")
+    public static async Task<DuplexPair> Open(bool encrypts, string address = "127.0.0.1", ThreadModel threads = ThreadModel.Dedicated)
     {
         WorkerIdentity? identity = encrypts ? Identities.Member("server") : null;
-        var host = new SocketHost(Options, identity);
+        var host = new SocketHost(Options, identity, threads);
         var accepted = new TaskCompletionSource<IDuplex>(TaskCreationOptions.RunContinuationsAsynchronously);
         IReadOnlyList<EndPoint> there = host.Listen(new WorkerAddress("server", address, 0), async duplex =>
         {

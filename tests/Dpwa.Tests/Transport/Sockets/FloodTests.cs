@@ -18,10 +18,12 @@ public sealed class FloodTests : IDisposable
 
     private readonly List<TcpClient> _clients = [];
 
-    [Fact]
-    public async Task No_more_clients_are_accepted_until_the_evicted_ones_are_closed()
+    [Theory]
+    [InlineData(ThreadModel.Dedicated)]
+    [InlineData(ThreadModel.Pooled)]
+    public async Task No_more_clients_are_accepted_until_the_evicted_ones_are_closed(object threads)
     {
-        await using var host = new SocketHost(new DpwaOptions(), identity: null);
+        await using var host = new SocketHost(new DpwaOptions(), identity: null, (ThreadModel)threads);
         var evicted = new ConcurrentQueue<IDuplex>();
         int accepted = 0, most = 0;
         Flood(Many, [], DuplexPair.PortOf(host.Listen(new WorkerAddress("w1", "127.0.0.1", 0), duplex =>
@@ -43,10 +45,12 @@ public sealed class FloodTests : IDisposable
         Assert.Equal(AbortedSockets.Limit, most);
     }
 
-    [Fact]
-    public async Task Only_a_few_threads_at_a_time_work_for_clients_that_have_had_no_answer()
+    [Theory]
+    [InlineData(ThreadModel.Dedicated)]
+    [InlineData(ThreadModel.Pooled)]
+    public async Task Only_a_few_threads_at_a_time_work_for_clients_that_have_had_no_answer(object threads)
     {
-        await using var host = new SocketHost(new DpwaOptions(), identity: null);
+        await using var host = new SocketHost(new DpwaOptions(), identity: null, (ThreadModel)threads);
         var mayEnd = new SemaphoreSlim(0);
         int accepted = 0, begun = 0;
         Flood(Many, [1], DuplexPair.PortOf(host.Listen(new WorkerAddress("w1", "127.0.0.1", 0), async duplex =>

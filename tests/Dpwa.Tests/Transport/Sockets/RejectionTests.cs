@@ -20,6 +20,8 @@ public class RejectionTests
 {
     private readonly ManualTime _time = new();
 
+    private protected virtual ThreadModel Threads => ThreadModel.Dedicated;
+
     private DpwaOptions Options => new() { Timeout = TimeSpan.FromSeconds(20), TimeProvider = _time };
 
     /// <summary>A rejected client gets only a limited time to keep sending.</summary>
@@ -28,7 +30,7 @@ public class RejectionTests
     [InlineData(false, (byte)22)]
     public async Task A_client_that_is_rejected_and_keeps_sending_is_disconnected(bool encrypts, byte first)
     {
-        await using var server = Server.Start(Options, encrypts ? Identities.Member("w1") : null);
+        await using var server = Server.Start(Options, encrypts ? Identities.Member("w1") : null, Threads);
         using RawClient client = await RawClient.Connect(server.Node.Port);
         byte[] bytes = new byte[1024 * 1024];
         Array.Fill(bytes, first);
@@ -42,7 +44,7 @@ public class RejectionTests
     public async Task A_protocol_mismatch_is_reported(bool encrypts)
     {
         byte[] http = Encoding.ASCII.GetBytes("GET / HTTP/1.1\r\nHost: w1\r\n\r\n".PadRight(Envelope.Size));
-        await using var server = Server.Start(Options, encrypts ? Identities.Member("w1") : null);
+        await using var server = Server.Start(Options, encrypts ? Identities.Member("w1") : null, Threads);
         using RawClient client = await RawClient.Connect(server.Node.Port);
         await client.Send(http);
         Failure failure = await server.Failure;
@@ -83,7 +85,7 @@ public class RejectionTests
     [InlineData(false, "DPWA")]
     public async Task A_client_that_sends_no_complete_message_is_disconnected_after_the_timeout(bool encrypts, string bytes)
     {
-        await using var server = Server.Start(Options, encrypts ? Identities.Member("w1") : null);
+        await using var server = Server.Start(Options, encrypts ? Identities.Member("w1") : null, Threads);
         using RawClient client = await RawClient.Connect(server.Node.Port);
         await client.Send(Encoding.Latin1.GetBytes(bytes));
         await _time.ExpireAsync();
@@ -157,9 +159,9 @@ public class RejectionTests
         /// <summary>Why the connection has ended.</summary>
         public Task<Failure> Failure => failure;
 
-        public static Server Start(DpwaOptions options, WorkerIdentity? identity)
+        public static Server Start(DpwaOptions options, WorkerIdentity? identity, ThreadModel threads)
         {
-            var host = new SocketHost(options, identity);
+            var host = new SocketHost(options, identity, threads);
             var failure = new TaskCompletionSource<Failure>(TaskCreationOptions.RunContinuationsAsynchronously);
             IReadOnlyList<EndPoint> there = host.Listen(new WorkerAddress("w1", "127.0.0.1", 0), async duplex =>
             {
@@ -172,4 +174,10 @@ public class RejectionTests
 
         public ValueTask DisposeAsync() => host.DisposeAsync();
     }
+}
+
+/// <summary>Repeats the tests with the threads of a relay.</summary>
+public sealed class PooledRejectionTests : RejectionTests
+{
+    private protected override ThreadModel Threads => ThreadModel.Pooled;
 }
