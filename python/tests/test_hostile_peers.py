@@ -1,7 +1,10 @@
 """A peer can spoil the model, but it cannot make this worker load or delete other files."""
 
+import contextlib
+import json
 import os
 import pickle
+import types
 import unittest
 from pathlib import Path
 
@@ -12,7 +15,10 @@ from test_main_process import BEST, callback, in_turn, take_over
 from test_scripts import NUMBERS, heard, module_of, trainer_of
 from torch.utils.data import DataLoader
 
-from dpwa.integrations import received
+from dpwa._native import received
+from dpwa._worker.core import WorkerCore
+from dpwa.integrations import history
+from dpwa.schedules._transfer import TransferredState
 
 NOT_NAMES = [
     "..",
@@ -46,6 +52,71 @@ class Names(unittest.TestCase):
     def test_the_names_that_lightning_chooses_are_accepted(self):
         for name in ("", "last-v1.ckpt", "epoch=1-val/loss=-0.25.ckpt", "précision@5 = 1.ckpt"):
             self.assertEqual(name, received.name(name))
+
+
+class Careless:
+    """A callback whose state is all of its attributes."""
+
+    def __init__(self, keep=3):
+        self.keep = keep
+        self.folder = "out"
+        self.protected = ["best.ckpt"]
+        self.report = None
+        self.best = None
+        self.scores = {}
+
+    def after_loading(self, **peer_state):
+        history.callback_part("Careless", self, vars(self).copy, vars(self).update).load(peer_state)
+        return vars(self)
+
+
+class CallbackState(unittest.TestCase):
+    def test_a_peer_supplies_the_numbers(self):
+        loaded = Careless().after_loading(best=0.5, scores={1: [0.7, 0.5]}, folder="/home/w1/out")
+        self.assertEqual(vars(Careless()) | dict(best=0.5, scores={1: [0.7, 0.5]}), loaded)
+
+    def test_a_peer_supplies_no_text_and_no_argument_of_the_constructor(self):
+        loaded = Careless().after_loading(folder="..", report="../thesis", protected=["x"], keep=0)
+        self.assertEqual(vars(Careless()), loaded)
+
+    def test_another_attribute_key_or_type_is_skipped_with_a_warning(self):
+        for state in (dict(write=0), dict(scores={"../x": 1}), dict(folder=3), dict(protected=[])):
+            with self.subTest(state), self.assertLogs("dpwa", "WARNING") as logs:
+                self.assertEqual(vars(Careless()), Careless().after_loading(**state))
+            self.assertIn(repr([*state]), logs.output[0])
+
+    def test_metrics_are_numbers_whose_names_are_no_paths(self):
+        metrics = {"val/loss": 0.5, "../loss": 0.5, "note": "../thesis", 7: 1, "huge": 10**400}
+        self.assertEqual({"val/loss": 0.5}, history.metrics_in(metrics))
+
+    def test_a_history_that_is_not_json_or_expands_too_far_is_ignored_with_a_warning(self):
+        bomb = received.pack({"The log": " " * received.MAX_UNPACKED_BYTES})
+        for text in ("?", "AAAA", received.pack([]), bomb):
+            engine = types.SimpleNamespace(take_state=lambda _, text=text: text)
+            core = types.SimpleNamespace(engine=engine, has_peers=True)
+            with self.assertLogs("dpwa", "WARNING"):
+                history.History(types.SimpleNamespace(core=core), []).load()
+
+
+class SchedulerState(unittest.TestCase):
+    def load(self, **changes):
+        optimizer = torch.optim.SGD([torch.zeros(1)], lr=1)
+        scheduler = torch.optim.lr_scheduler.ReduceLROnPlateau(optimizer, patience=10)
+        schedule = types.SimpleNamespace(scheduler=scheduler, needs_metric=True, idle=0)
+        state = dict(idle=[0], rates=[], states=[], counts=[], sizes=[]) | changes
+        TransferredState([optimizer], [schedule], []).load(json.dumps(state), lambda: None)
+        return scheduler
+
+    def test_a_peer_supplies_the_counters_but_not_the_settings(self):
+        scheduler = self.load(states=[dict(num_bad_epochs=2, last_epoch=5, patience=0, mode=1)])
+        self.assertEqual(
+            (2, 5, 10, "min"),
+            (scheduler.num_bad_epochs, scheduler.last_epoch, scheduler.patience, scheduler.mode),
+        )
+
+    def test_a_state_with_text_or_a_huge_number_is_ignored(self):
+        self.assertEqual(0, self.load(states=[dict(num_bad_epochs="2")]).num_bad_epochs)
+        self.assertEqual(1, self.load(rates=[10**400]).optimizer.param_groups[0]["lr"])
 
 
 class Trap:
@@ -90,6 +161,28 @@ class Lightning(TwoMachines):
         self.assertEqual(self.folder / "pc/step=120.ckpt", Path(best))
 
     @markers.slow
+    def test_a_peer_cannot_choose_the_version_of_an_earlier_run_whose_files_would_be_replaced(self):
+        self.plant("pc/lightning_logs/version_0/checkpoints/last.ckpt")
+        self.team(2).run(fit_without_version_counter, None, None)
+        self.assert_unharmed()
+        self.assertTrue(
+            (self.folder / "pc/lightning_logs/version_1/checkpoints/last.ckpt").exists()
+        )
+
+    @markers.slow
+    def test_a_malformed_record_is_ignored_with_one_warning(self):
+        _, (_, warnings) = self.team(2).run(fit_after_malformed_record, None, None)
+        self.assertEqual(1, warnings.count("'../thesis' is not a relative name"))
+        self.assertTrue((self.folder / "out/step=120.ckpt").exists())
+
+    @markers.slow
+    def test_whoever_can_write_to_a_shared_folder_can_run_code_through_its_pickles(self):
+        """This is a limitation that SECURITY.md documents."""
+        self.plant("shared/last.ckpt")
+        self.team(1).run(resume, "shared/last.ckpt")
+        self.assertTrue((self.folder / "unpickled").exists())
+
+    @markers.slow
     def test_the_rotation_continues_in_a_bucket_that_this_worker_has_configured(self):
         self.plant("pc/train.py", "bucket/step=7.ckpt")
         self.team(2).run(fit_into_bucket, *[f"local://{self.folder}/bucket"] * 2)
@@ -99,7 +192,7 @@ class Lightning(TwoMachines):
         )
 
 
-def fit_in_turn(me, saving):
+def fit_in_turn(me, saving, loggers=()):
     from lightning.pytorch.callbacks import LambdaCallback
 
     def began(trainer, *_):
@@ -108,8 +201,8 @@ def fit_in_turn(me, saving):
     net = in_turn(me)
     module, trainer = module_of(me, callbacks=[saving, LambdaCallback(on_train_batch_start=began)])
     module.net = net
+    trainer.loggers = list(loggers)
     trainer.fit(module, DataLoader(NUMBERS, 8))
-    return module, trainer
 
 
 @heard
@@ -132,6 +225,32 @@ def fit(me, folder):
     )
     fit_in_turn(me, saving)
     return saving.best_model_path
+
+
+def fit_without_version_counter(me, _):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+    from lightning.pytorch.loggers import CSVLogger
+
+    os.chdir("pc" if me.rank else "rented")
+    saving = ModelCheckpoint(every_n_train_steps=20, save_last=True, enable_version_counter=False)
+    fit_in_turn(me, saving, [CSVLogger(".")])
+
+
+@heard
+def fit_after_malformed_record(me, _):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+
+    if not me.rank:
+        record = dict(progress=0.1, state=[[[None, ["../thesis", 1], ["", 1], []]], []])
+        publish = WorkerCore.publish_main_state
+        WorkerCore.publish_main_state = lambda core, *_: publish(core, 0.1, received.pack(record))
+    fit_in_turn(me, ModelCheckpoint("out", "{step}", every_n_train_steps=20))
+
+
+def resume(me, path):
+    module, trainer = module_of(me)
+    with contextlib.suppress(Exception):  # the file is no checkpoint, but its code has run by then
+        trainer.fit(module, DataLoader(NUMBERS, 8), ckpt_path=path, weights_only=False)
 
 
 def fit_into_bucket(me, url):

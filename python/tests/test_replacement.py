@@ -651,7 +651,7 @@ def with_callback_state(me):
 
     from dpwa.lightning import DpwaStrategy
 
-    state = {} if me.rank else STATE
+    state = {"best": None, 3: (0, []), "name": "a"} if me.rank else STATE
     net = Plain(me)
     stateful = type(
         "Stateful",

@@ -162,6 +162,7 @@ LIGHTNING = [
     Row(
         "ModelCheckpoint",
         [
+            "_enable_version_counter",
             "_every_n_train_steps",
             "_last_global_step_saved",
             "_monitor_candidates",

@@ -7,7 +7,7 @@ import os
 import zlib
 from pathlib import Path
 
-from . import received
+from .._native import received
 
 # A stamp covers the end of a file, where an archive has its checksums and a Trainer's state has its
 # last log entries.

@@ -4,23 +4,31 @@ After a resume, a framework restores these from its checkpoint. A worker that jo
 checkpoint, so its early stopping, for example, would begin again. Each worker therefore publishes
 its *history*, and the engine sends that along with the model. It is JSON, so that nothing from the
 network is unpickled.
+
+Any text from a peer could be a path that a callback then writes to or deletes. So a worker takes
+only the numbers from a history, and only for the entries that its own callback has.
 """
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
 import torch
 
+from .._native import received
 from .._native.abi import HISTORY
 from .._native.engine import LOGGER
-from .received import pack, unpack
+from .._native.received import MalformedError, pack, unpack
 
 if TYPE_CHECKING:
     from ..training import Training
 
 CONTAINERS: dict[str, type] = {"dict": dict, "list": list, "tuple": tuple, "set": set}
+
+# Stands for an entry that only the peer's state has.
+MISSING = object()
 
 
 class HistoryPart(NamedTuple):
@@ -29,12 +37,44 @@ class HistoryPart(NamedTuple):
     #: The same in all workers. It also begins the warning if the part cannot be loaded.
     name: str
     save: Callable[[], object]
-    #: Receives what ``save`` has returned in another worker.
+    #: Receives what ``save`` has returned in another worker. It must not trust that value.
     load: Callable[[Any], object]
 
 
+def callback_part(
+    name: str, callback: object, save: Callable[[], Any], load: Callable[[Any], object]
+) -> HistoryPart:
+    """Returns the part for a callback. ``load`` gets its own state with the numbers of the peer."""
+
+    def load_numbers(peer_state: dict[Any, Any]) -> None:
+        state = dict(save())
+        skipped = []
+        for key in peer_state.keys() - received.settings_of(callback):
+            try:
+                state[key] = _with_numbers(state[key], peer_state[key])
+            except (KeyError, MalformedError):
+                skipped.append(key)
+        load(state)
+        if skipped:
+            LOGGER.warning(
+                "%s does not continue these entries of the run's state: %.200a. A worker takes "
+                "only numbers from its peers, and only for entries that its own callback has.",
+                name,
+                skipped,
+            )
+
+    return HistoryPart(name, save, load_numbers)
+
+
+def metrics_in(entry: dict[Any, Any]) -> dict[str, Any]:
+    """Returns the numbers among a peer's metrics. Scripts put names and values into file names."""
+    return {
+        key: value for key, value in entry.items() if received.is_name(key) and _is_number(value)
+    }
+
+
 class History:
-    """Shares the parts that consist of numbers and text, but none with weights or other objects."""
+    """Shares the parts that consist of plain values, but none with weights or other objects."""
 
     def __init__(self, training: Training, parts: Iterable[HistoryPart]) -> None:
         self._engine = training.core.engine
@@ -45,7 +85,12 @@ class History:
         text = self._engine.take_state(HISTORY)
         if not text:
             return
-        for name, state in unpack(text).items():
+        try:
+            states = unpack(text)
+        except MalformedError as error:
+            LOGGER.warning("Ignoring the run's log and the state of its callbacks: %s.", error)
+            return
+        for name, state in states.items():
             if name not in self._parts:
                 continue
             try:
@@ -53,7 +98,7 @@ class History:
             except Exception as error:
                 LOGGER.warning(
                     "%s begins again in this worker, because it cannot load the state of the run: "
-                    "%r",
+                    "%.200a",
                     name,
                     error,
                 )
@@ -97,5 +142,46 @@ def _decode(value: object) -> object:
         return value
     ((tag, items),) = value.items()
     if tag == "tensor":
-        return torch.tensor(items[0], device="cpu")
+        return torch.tensor(received.scalar(items[0]), device="cpu")
     return CONTAINERS[tag](map(_decode, items))
+
+
+def _is_number(value: object) -> bool:
+    if isinstance(value, int):
+        return value.bit_length() <= 64  # a larger one cannot be converted to a float or a tensor
+    return isinstance(value, float) or getattr(value, "shape", None) == ()
+
+
+def _with_numbers(own: Any, peer: Any) -> object:  # noqa: ANN401 (a state can hold anything)
+    """Returns this worker's value with the numbers of the peer's. All text stays as it is.
+
+    Raises:
+        MalformedError: If the peer's value has another structure, or text in a new place.
+    """
+    is_unset = own is None or own is MISSING
+    if peer is None or isinstance(peer, str):
+        if own is MISSING and peer is not None:
+            raise MalformedError("it has text")
+        return None if is_unset else own
+    if _is_number(peer) and (is_unset or _is_number(own)):
+        return peer
+    if type(peer) not in CONTAINERS.values() or not (is_unset or type(own) is type(peer)):
+        raise MalformedError("it has another type")
+
+    if isinstance(peer, dict):
+        return _dict_with_numbers({} if is_unset else own, peer)
+    own_items = [] if is_unset else list(own)
+    if not all(map(_is_number, own_items[len(peer) :])):
+        raise MalformedError("it would remove more than numbers")
+    counterparts = itertools.chain(own_items, itertools.repeat(MISSING))
+    return type(peer)(map(_with_numbers, counterparts, peer))
+
+
+def _dict_with_numbers(own: dict[Any, Any], peer: dict[Any, Any]) -> dict[Any, Any]:
+    """A peer may add and remove keys that are numbers, such as epochs, but no others."""
+    result = {key: value for key, value in own.items() if key in peer or not _is_number(key)}
+    for key, value in peer.items():
+        if key not in own and not _is_number(key):
+            raise MalformedError("it has another key")
+        result[key] = _with_numbers(own.get(key, MISSING), value)
+    return result

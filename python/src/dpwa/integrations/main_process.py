@@ -21,8 +21,8 @@ import os
 import socket
 from typing import TYPE_CHECKING, Callable, Generic, NamedTuple, TypeVar, cast
 
+from .._native import received
 from .._native.engine import LOGGER, tell
-from . import received
 from .files import exists, stamp_of
 
 if TYPE_CHECKING:
@@ -209,7 +209,9 @@ class MainProcessRole(abc.ABC, Generic[State]):
         if not path:
             return True
         if origin.stamp is None:
-            return path in self._written or self._belongs_to_run(path)
+            # Its write had not ended when it was published.
+            is_complete = self._belongs_to_run(path) and stamp_of(path) is not None
+            return is_complete or path in self._written
         if origin.stamp == stamp_of(path):
             return True
         # An asynchronous write or a callback may have changed this worker's file after its stamp.

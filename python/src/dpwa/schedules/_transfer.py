@@ -15,13 +15,13 @@ from __future__ import annotations
 
 import contextlib
 import json
-import math
 from collections.abc import Sequence
 from typing import Any, Callable, NamedTuple
 
 import torch
 
 from .._frameworks import torch_internals
+from .._native import received
 from ._follow import Schedule
 from ._groups import ParamGroup, groups_of, setting_like
 
@@ -92,29 +92,31 @@ class TransferredState:
         """
         peer = _PeerSchedules()
         # The peer may run another program, even in another language, so the text can be anything.
-        with contextlib.suppress(ValueError, TypeError, KeyError):
+        with contextlib.suppress(ValueError, TypeError, KeyError, RuntimeError):
             state = json.loads(text)
             peer = self._parse_schedules(state)
-            self._counters.write(state["counts"])
-            for (group, key), size in zip(self._step_sizes(), state["sizes"]):
-                group[key] = float(size)
+            self._counters.write(received.items(state["counts"], received.count))
+            sizes = received.items(state["sizes"], _amount)
+            for (group, key), size in zip(self._step_sizes(), sizes):
+                group[key] = size
 
         # Catching up depends on the idle steps, and would overwrite the rates.
         for schedule, idle in zip(self._schedules, peer.idle):
             schedule.idle = idle
         catch_up()
         for scheduler, values in zip(self._metric_schedulers(), peer.states):
-            for key in _numeric_attributes(scheduler).keys() & values.keys():
+            # A constructor takes last_epoch only to resume, so it is no setting.
+            settings = received.settings_of(scheduler) - {"last_epoch"}
+            for key in (_numeric_attributes(scheduler).keys() - settings) & values.keys():
                 vars(scheduler)[key] = values[key]
         self._set_relative_rates(peer.rates)
 
     def _parse_schedules(self, state: dict[str, Any]) -> _PeerSchedules:
-        idle = [float(value) for value in state["idle"]]
-        rates = [float(value) for value in state["rates"]]
-        are_valid = all(0 <= value < math.inf for value in idle + rates)
-        if not are_valid or len(idle) != len(self._schedules):
+        idle = received.items(state["idle"], _amount)
+        if len(idle) != len(self._schedules):
             return _PeerSchedules()
-        return _PeerSchedules(idle, rates, [dict(values) for values in state["states"]])
+        rates = received.items(state["rates"], _amount)
+        return _PeerSchedules(idle, rates, received.items(state["states"], _numbers_by_name))
 
     def _metric_schedulers(self) -> list[object]:
         return [schedule.scheduler for schedule in self._schedules if schedule.needs_metric]
@@ -183,6 +185,17 @@ def _version_of(counter: torch.Tensor) -> tuple[int, int]:
     if counter.is_inference():  # PyTorch does not track the version of such a tensor.
         return id(counter), int(counter)
     return id(counter), torch_internals.tensor_version(counter)
+
+
+def _amount(value: object) -> float:
+    amount = float(received.number(value))
+    if not 0 <= amount <= received.MAX_COUNT:
+        raise received.MalformedError(f"{amount} is out of range")
+    return amount
+
+
+def _numbers_by_name(values: Any) -> dict[str, float]:  # noqa: ANN401 (any JSON)
+    return {key: received.scalar(value) for key, value in dict(values).items()}
 
 
 def _numeric_attributes(scheduler: object) -> dict[str, float]:

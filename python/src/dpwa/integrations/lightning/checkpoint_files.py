@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import torch
 
-from .. import files, received
+from ..._native import received
+from .. import files
 from . import internals
 
 if TYPE_CHECKING:
@@ -127,18 +128,27 @@ class CheckpointFiles:
 
     # Adopting another worker's list.
 
-    def continue_folder(self, version: int | None) -> None:
-        """Moves to the default folder of the earlier main process.
+    def continued_folder(self, listed: FileList) -> str | None:
+        """Returns the default folder of the earlier main process, or ``None`` to keep this one.
 
         That folder contains the first logger's version, which each worker chooses by itself. So
         ``logs/version_1/checkpoints`` becomes ``logs/version_0/checkpoints`` if the earlier main
         process had version 0. Any other folder stays as it is.
         """
-        if version is None or self._version_of_folder() is None:
-            return
+        if listed.version is None or self._version_of_folder() in (None, listed.version):
+            return None
         own_version, name = os.path.split(self._folder)
-        logs = os.path.dirname(own_version)
-        self._callback.dirpath = os.path.join(logs, f"version_{version}", name)
+        folder = os.path.join(os.path.dirname(own_version), f"version_{listed.version}", name)
+        if not internals.overwrites_files(self._callback) or not files.exists(folder):
+            return folder
+        # On this machine, that version may be an earlier run, whose files would be replaced.
+        named = (file for file in (listed.best, listed.last) if file.name)
+        is_of_run = any(files.has_stamp(f"{folder}/{file.name}", file.stamp) for file in named)
+        return folder if is_of_run else None
+
+    def move_to(self, folder: str | None) -> None:
+        if folder:
+            self._callback.dirpath = folder
 
     def _version_of_folder(self) -> int | None:
         logger = self._trainer.logger

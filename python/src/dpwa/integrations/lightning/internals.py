@@ -341,6 +341,11 @@ def is_logging_step(trainer: Trainer) -> bool:
     return trainer._logger_connector._first_loop_iter is not None
 
 
+def overwrites_files(callback: ModelCheckpoint) -> bool:
+    """Returns whether a callback replaces a file whose name it wants, instead of adding "-v1"."""
+    return not callback._enable_version_counter
+
+
 def logger_version(logger: Logger) -> int | str | None:
     """Returns the version if the logger has one. Reading ``logger.version`` would choose one."""
     return vars(logger).get("_version")

@@ -14,9 +14,9 @@ import os
 import time
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from .. import received
+from ..._native import received
 from ..files import is_url
-from ..history import History, HistoryPart
+from ..history import History, HistoryPart, callback_part, metrics_in
 from ..main_process import MainProcessRole
 from ..session import Session
 from . import internals, package
@@ -76,10 +76,14 @@ class LightningMainProcess(MainProcessRole[State]):
 
     def _history_parts(self) -> list[HistoryPart]:
         metrics = self._trainer.callback_metrics
-        parts = [HistoryPart("The metrics", lambda: dict(metrics), metrics.update)]
+
+        def load_metrics(peer_metrics: dict[Any, Any]) -> None:
+            metrics.update(metrics_in(peer_metrics))
+
+        parts = [HistoryPart("The metrics", lambda: dict(metrics), load_metrics)]
         for one in self._trainer.callbacks:
             if one not in self._checkpointers:
-                parts.append(HistoryPart(one.state_key, one.state_dict, one.load_state_dict))
+                parts.append(callback_part(one.state_key, one, one.state_dict, one.load_state_dict))
         return parts
 
     def is_history_due(self) -> bool:
@@ -113,7 +117,8 @@ class LightningMainProcess(MainProcessRole[State]):
 
     def import_state(self, state: State) -> None:
         for own, listed in zip(self._files, state.checkpoints):
-            own.continue_folder(listed.version)
+            choose_folder = functools.partial(own.continued_folder, listed)
+            own.move_to(self._lead("find the run's folder", choose_folder))
             paths = self._lead("find the run's checkpoints", functools.partial(own.locate, listed))
             own.adopt(listed, paths)
         if self._has_role and not self._has_started_loggers:

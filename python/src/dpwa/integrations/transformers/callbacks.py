@@ -8,7 +8,7 @@ from typing import Any
 from transformers import EarlyStoppingCallback
 from transformers.trainer_callback import ExportableState, TrainerCallback, TrainerState
 
-from ..history import History, HistoryPart
+from ..history import History, HistoryPart, callback_part, metrics_in
 from ..session import LoopEnd, Session
 
 # A worker that joins late gets this many log entries, or all if it can read the last checkpoint.
@@ -70,14 +70,21 @@ class TrainerHistory(History):
     def _extend_log(self, log: list[dict[str, Any]]) -> None:
         """Adds a peer's entries between this worker's checkpoint and the step at which it joins."""
         last_step = max((entry["step"] for entry in self._state.log_history), default=-1)
+        entries = [_as_json(metrics_in(entry)) for entry in log]
         self._state.log_history += [
-            entry for entry in log if last_step < entry["step"] <= self._session.step
+            entry for entry in entries if last_step < entry["step"] <= self._session.step
         ]
 
 
+def _as_json(entry: dict[str, Any]) -> dict[str, float]:
+    """Leaves out tensors, because the Trainer writes its log as JSON."""
+    return {key: value for key, value in entry.items() if isinstance(value, (int, float))}
+
+
 def _part_of(callback: ExportableState) -> HistoryPart:
-    return HistoryPart(
+    return callback_part(
         name=type(callback).__name__,
+        callback=callback,
         save=lambda: callback.state()["attributes"],
         load=vars(callback).update,
     )

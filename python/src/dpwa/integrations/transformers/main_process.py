@@ -8,9 +8,10 @@ from typing import Callable, NamedTuple
 
 from transformers import Trainer
 
+from ..._native import received
 from ..._native.engine import LOGGER
 from ..._patches.members import replaced
-from .. import received, standby
+from .. import standby
 from ..files import stamp_of
 from ..main_process import ABSENT_STAMP, MainProcessRole
 from ..session import Session

@@ -8,6 +8,7 @@ In particular, :func:`name` is the only way in which text from a peer becomes pa
 from __future__ import annotations
 
 import base64
+import inspect
 import json
 import os
 import re
@@ -79,6 +80,11 @@ def number(value: Any) -> float:  # noqa: ANN401 (any JSON)
     return value
 
 
+def scalar(value: object) -> float:
+    """Decodes a number or a flag."""
+    return value if isinstance(value, bool) else number(value)
+
+
 def fraction(value: object) -> float:
     result = number(value)
     _require(0 <= result <= 1, value, "between 0 and 1")
@@ -106,6 +112,16 @@ def is_name(value: object) -> bool:
     # This rejects "..", and the empty part of an absolute path or a URL. Windows ignores spaces
     # after the dots.
     return all(part.strip(". ") for part in value.split("/"))
+
+
+def settings_of(owner: object) -> set[str]:
+    """Returns the attributes that an object's constructors set. A peer may not change those."""
+    names: set[str] = set()
+    for kind in type(owner).__mro__:
+        constructor = vars(kind).get("__init__")
+        if inspect.isfunction(constructor):
+            names.update(inspect.signature(constructor).parameters)
+    return names | {f"_{one}" for one in names}
 
 
 def _require(is_valid: bool, value: object, expected: str) -> None:
