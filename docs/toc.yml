@@ -53,6 +53,7 @@
 - { name: Framework options and limits, href: reference/frameworks.md }
 - { name: Programs that we have run, href: reference/programs.md }
 - { name: Glossary, href: reference/glossary.md }
+- { name: Data from peers, href: reference/peer-data.md }
 - { name: Wire protocol, href: reference/protocol.md }
 - { name: Shared-memory protocol, href: reference/protocol-shared-memory.md }
 - { name: Protocol test vectors, href: ../tests/vectors/README.md }

@@ -58,11 +58,17 @@ public sealed partial class SecurityDocumentTests
 
     /// <summary>
     /// Returns true if the test exists; otherwise, false. A class that inherits a whole suite is written as its own
-    /// name twice.
+    /// name twice. A Python test is written with the name of its module.
     /// </summary>
     private static bool Exists(string name)
     {
         string[] parts = name.Split('.');
+        if (parts[0].StartsWith("test_", StringComparison.Ordinal))
+        {
+            string module = File.ReadAllText(Configs.RepositoryFile($"python/tests/{parts[0]}.py"));
+            return module.Contains($"def {parts[1]}(", StringComparison.Ordinal);
+        }
+
         if (!Sources.TryGetValue(parts[0], out string? source))
             return false;
         return parts[0] == parts[1]
