@@ -1,5 +1,4 @@
 using System.Net.Sockets;
-using Dpwa.Peers;
 using Dpwa.Ranks;
 using Dpwa.Relays;
 using Dpwa.Tests.Support;
