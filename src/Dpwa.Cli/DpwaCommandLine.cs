@@ -17,6 +17,7 @@ internal static class DpwaCommandLine
         new RunCommand(arguments),
         new TokenCommand(),
         new RelayCommand(),
+        new RunsCommand(),
         new PullCommand(),
         new StopCommand(),
         new StatusCommand(),

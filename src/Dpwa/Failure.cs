@@ -78,6 +78,9 @@ public enum FailureKind
 
     /// <summary>The peer uses a different gossip method.</summary>
     OtherMethod,
+
+    /// <summary>A relay does not serve this run: it does not know the run, cannot read its model, or the run has ended.</summary>
+    Refused,
 }
 
 /// <summary>A failure and its description.</summary>
@@ -90,6 +93,9 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
 
     /// <summary>The authentication failure, if that is the cause.</summary>
     public IdentityFault Identity { get; init; }
+
+    /// <summary>The reason that one side has given for closing the connection, if that is the cause.</summary>
+    public CloseReason CloseReason { get; init; }
 
     /// <summary>Whether no connection to the peer could be opened, directly or through a relay.</summary>
     public bool IsConnectFailure => Kind is FailureKind.Unreachable or FailureKind.ConnectTimedOut or FailureKind.NoRoute;
@@ -123,6 +129,8 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.Broken =>
             "The peer's process or the network failed. If this happens again, check its log and the network. It is retried automatically",
         FailureKind.TimedOut => "Check whether the peer hangs, or whether its machine or the network is overloaded",
+        FailureKind.Protocol when CloseReason == CloseReason.OtherVersion =>
+            "Install the same version of Dpwa on all machines, including the relay's",
         FailureKind.Protocol =>
             "Install the same version of Dpwa on all workers, and check that no other program listens on the peer's port",
         FailureKind.Checksum => "If this happens again, test the memory and the network of that machine",
@@ -168,6 +176,33 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.None or FailureKind.NotReady or FailureKind.Busy or FailureKind.Leaving or FailureKind.NoRoute => UpdateOutcome.NoPeer,
         _ => UpdateOutcome.Rejected,
     };
+}
+
+/// <summary>The reason why one side will not serve a connection. The values are part of the protocol, and never change.</summary>
+internal enum CloseReason : byte
+{
+    None = 0,
+
+    /// <summary>The two sides use different versions of the protocol.</summary>
+    OtherVersion = 1,
+
+    /// <summary>The relay is still loading the model of the run from its disk.</summary>
+    Loading = 2,
+
+    /// <summary>The relay has no run of this name.</summary>
+    NoSuchRun = 3,
+
+    /// <summary>The run is complete, so it admits no more machines.</summary>
+    Complete = 4,
+
+    /// <summary>The run was stopped for good before it was complete.</summary>
+    Stopped = 5,
+
+    /// <summary>The relay has files of the run, but cannot load them.</summary>
+    Unreadable = 6,
+
+    /// <summary>The relay can read the weights of the run, but not its progress.</summary>
+    OnlyWeights = 7,
 }
 
 /// <summary>The reason why a peer could not be authenticated. The values are part of the protocol.</summary>

@@ -151,9 +151,7 @@ internal sealed class ClusterCheck(
                 + $"workers, and check which worker was started at {address}.",
             (_, FailureKind.NotAuthenticated) => $"This machine and the worker at {address} need matching certificates "
                 + "or the same cluster key. See docs/guides/encryption.md.",
-            // A worker closes connections that use another protocol version, and those beyond its maximum.
-            (_, FailureKind.Closed) => $"Either another program is listening at {address}, or the worker runs a different version of Dpwa "
-                + "or has reached its connection limit.",
+            (_, FailureKind.Closed) => $"Either another program is listening at {address}, or the worker has reached its connection limit.",
             _ => $"Another program or a different version of Dpwa is listening at {address}. Stop it, give this worker another port, "
                 + "or install the same version on all machines.",
         };

@@ -7,6 +7,7 @@ using Dpwa.Peers;
 using Dpwa.Ranks;
 using Dpwa.Ranks.Client;
 using Dpwa.Relays;
+using Dpwa.Relays.Service;
 using Dpwa.Relays.Store;
 using Dpwa.StateTransfer;
 using Dpwa.Transport;
@@ -51,7 +52,7 @@ internal sealed class PullCommand : DpwaCommand
         string? first = arguments.GetValue(_token);
         string? second = arguments.GetValue(_file);
         string path = second ?? first ?? "";
-        string name = $"pull-{Guid.NewGuid():N}";
+        string name = $"{RelayHost.PullPrefix}{Guid.NewGuid():N}";
         if (Path.GetExtension(path) != ".safetensors")
             throw new LaunchException("The last argument must name a safetensors file, as in 'dpwa pull TOKEN model.safetensors'.");
         JoinToken token = TokenArgument.Read(second is null ? null : first, "'dpwa pull'");
@@ -105,12 +106,15 @@ internal sealed class PullCommand : DpwaCommand
             {
                 var client = new RendezvousClient(self, address);
                 string name = await client.GreetAsync();
-                why = $"{Words.Run(self.Options.Run)} has none. Check --run. A relay with --keep gets a model after the first steps.";
                 bool hasModel = await ConsiderSourceAsync(name, () => self.Host.ConnectAsync(address));
-                if (hasModel || name != Relay.Name) continue;
+                if (!hasModel && name == Relay.Name)
+                {
+                    foreach (string worker in Enumerable.Range(0, token.Workers).Select(WorkerNames.NameOf))
+                        await ConsiderSourceAsync(worker, () => client.OpenCircuitAsync(worker));
+                }
 
-                foreach (string worker in Enumerable.Range(0, token.Workers).Select(WorkerNames.NameOf))
-                    await ConsiderSourceAsync(worker, () => client.OpenCircuitAsync(worker));
+                why ??= $"{Words.Run(self.Options.Run)} has none. 'dpwa runs' lists the runs. A relay with --keep gets a model after the "
+                    + "first steps.";
             }
             catch (TransportException e)
             {
@@ -126,7 +130,9 @@ internal sealed class PullCommand : DpwaCommand
         async Task<bool> ConsiderSourceAsync(string name, Func<ValueTask<IDuplex>> connect)
         {
             var reader = new ModelReader(self, name, self.Options.Timeout, connect);
-            Response<Manifest> response = await reader.DescribeAsync();
+            Response<Manifest> response = await DescribeWhenLoadedAsync(reader);
+            if (response.Failure.CloseReason != CloseReason.None)
+                throw new TransportException(response.Failure);
             if (response.Failure.Kind == FailureKind.Busy)
                 why = "the relay is replacing its copy. Try again in a moment.";
             if (response.Value is { } manifest && IsBetter(manifest, best?.Manifest))
@@ -138,6 +144,19 @@ internal sealed class PullCommand : DpwaCommand
     /// <summary>Weights of unknown progress are better than none, but any model that has been trained is better still.</summary>
     private static bool IsBetter(Manifest manifest, Manifest? best) =>
         manifest.IsWeightsOnly ? best is null : manifest.Offer.Supersedes(best?.Offer ?? default);
+
+    /// <summary>Asks a source for its manifest, and waits for as long as a relay says that it is loading the model.</summary>
+    private static async Task<Response<Manifest>> DescribeWhenLoadedAsync(ModelReader reader)
+    {
+        Response<Manifest> response = await reader.DescribeAsync();
+        if (response.Failure.CloseReason == CloseReason.Loading)
+            Console.Out.WriteLine("Waiting for the relay, which is loading the model from its disk.");
+
+        // The relay holds each request for a while, so this needs no pause.
+        while (response.Failure.CloseReason == CloseReason.Loading)
+            response = await reader.DescribeAsync();
+        return response;
+    }
 
     private static string NameOf(ModelReader reader) => reader.Source == Relay.Name ? "the relay" : reader.Source;
 

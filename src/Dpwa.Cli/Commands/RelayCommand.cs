@@ -1,19 +1,17 @@
 using System.CommandLine;
-using System.Globalization;
 using System.Net;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
+using Dpwa.Cli.Relaying;
 using Dpwa.Cli.Watch;
-using Dpwa.Configuration;
-using Dpwa.Monitoring;
 using Dpwa.Ranks;
 using Dpwa.Ranks.Client;
 using Dpwa.Relays;
+using Dpwa.Relays.Service;
 using Dpwa.Relays.Store;
 using Dpwa.Storage;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
-using Microsoft.Extensions.Logging;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
@@ -26,9 +24,6 @@ namespace Dpwa.Cli.Commands;
 /// </remarks>
 internal sealed class RelayCommand : DpwaCommand
 {
-    /// <summary>The name of the run that workers join without <c>--run</c>.</summary>
-    private const string UnnamedRun = "";
-
     /// <summary>How often the relay prints changes and closes idle runs.</summary>
     private static readonly TimeSpan ReportInterval = TimeSpan.FromMilliseconds(500);
 
@@ -62,160 +57,111 @@ internal sealed class RelayCommand : DpwaCommand
     {
         JoinToken token = TokenArgument.Read(arguments.GetValue(_token), "'dpwa relay'");
         int port = arguments.GetValue(_port) ?? (await LocalAddresses.FindOwnAsync(token.Addresses) ?? token.Addresses[0]).Port;
-        var options = new DpwaOptions
-        {
-            Cluster = token.Cluster,
-            Discovery = new() { Gossip = token.Workers },
-            LoggerFactory = new Logger(UnnamedRun),
-        };
+        using KeepFolder? keep = LockFolder(arguments.GetValue(_keep), token);
+        RelayFolder? kept = keep?.Claim(token);
+        var saveInterval = TimeSpan.FromSeconds(arguments.GetValue(_saveInterval));
+
+        using var log = new RelayLog(Console.Out);
         using IDisposable housekeeping = Housekeeping.Start();
         using var quit = new Quit(readsKeys: false, ct);
-        await using SocketHost host = RelayNetwork.Start(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, Relay.Name));
-        string? folder = arguments.GetValue(_keep);
-        var relay = new RelayHost(options, host, CreateRelay, StartModelStore);
-        if (folder is not null)
+        WorkerIdentity identity = ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, Relay.Name);
+        await using SocketHost network = RelayNetwork.Start(OptionsOf(""), identity);
+        var host = new RelayHost(OptionsOf, network)
         {
-            // With a world size of 1, a program trains as it would without Dpwa, and has no ledger to continue from.
-            if (token.Workers == 1)
-                throw new LaunchException("--keep requires a token for at least 2 workers. It is enough to start one of them.");
-            Writable.Require(FileOf(UnnamedRun).Newest);
-            Say($"The relay keeps the model in {FileOf(UnnamedRun).Newest}. A run with a name gets a subfolder.");
-            IEnumerable<string> names = new DirectoryInfo(folder).GetDirectories().Select(one => one.Name).Order(StringComparer.Ordinal);
-            foreach (string name in names.Where(name => TextRules.Run(name) is null && FileOf(name).Exists))
-            {
-                relay.Add(name);
-                Say($"It has the model of {Words.Run(name)}.");
-            }
-        }
+            Folder = kept ?? FolderInHome(token),
+            LoadModel = kept is null ? null : LoadModel,
+        };
+        Listen(network, port, host);
+        if (kept is not null) DescribeFolder(kept, log);
+        log.Say($"The relay listens on port {port}, for up to {Screen.Plural(token.Workers, "worker")}.");
 
-        relay.Open(UnnamedRun);
+        bool isSaved;
         try
         {
-            host.Listen(new WorkerAddress(Relay.Name, OwnAddress.AllAddresses, port), relay.Endpoint.Connections.AcceptedAsync);
+            await ServeAsync(host, log, quit.Token);
+        }
+        finally
+        {
+            isSaved = SaveRuns(host, log);
+        }
+
+        log.Say($"The relay has stopped, after forwarding {Numbers.Bytes(host.BytesForwarded)}.");
+        return isSaved ? ExitCode.Ok : ExitCode.Failed;
+
+        DpwaOptions OptionsOf(string run) =>
+            new() { Cluster = token.Cluster, Run = run, Discovery = new() { Gossip = token.Workers }, LoggerFactory = log.For(run) };
+
+        ValueTask LoadModel(Relay relay)
+        {
+            ModelStore.Start(relay, kept.ModelOf(relay.Endpoint.Options.Run), saveInterval);
+            return ValueTask.CompletedTask;
+        }
+    }
+
+    private static KeepFolder? LockFolder(string? path, JoinToken token)
+    {
+        if (path is null) return null;
+
+        // With a world size of 1, a program trains as it would without Dpwa, and has no ledger to continue from.
+        if (token.Workers == 1)
+            throw new LaunchException("--keep requires a token for at least 2 workers. It is enough to start one of them.");
+        return KeepFolder.Lock(path, remedy: "Stop it, or choose another folder.");
+    }
+
+    /// <summary>A relay that keeps no models still remembers which runs have ended. Returns null without a home folder.</summary>
+    private static RelayFolder? FolderInHome(JoinToken token) =>
+        StateStore.OfRun(token.Cluster) is { } state ? new RelayFolder(state.Folder, token.Cluster) : null;
+
+    private static void Listen(SocketHost network, int port, RelayHost host)
+    {
+        try
+        {
+            network.Listen(new WorkerAddress(Relay.Name, OwnAddress.AllAddresses, port), host.Endpoint.Connections.AcceptedAsync);
         }
         catch (DpwaBindException e)
         {
             throw new LaunchException($"Cannot listen on port {port}: {e.InnerException!.Message}. Stop the program that uses it, or "
                 + "forward the token's port to another one and pass --port.", e);
         }
-
-        Say($"The relay listens on port {port}, for up to {Screen.Plural(token.Workers, "worker")}.");
-        await ReportAsync(relay, token.Workers, quit.Token);
-        bool isSaved = SaveModels(relay);
-        Say($"The relay has stopped, after forwarding {Numbers.Bytes(relay.BytesForwarded)}.");
-        return isSaved ? ExitCode.Ok : ExitCode.Failed;
-
-        KeptFile FileOf(string run) => new(Path.GetFullPath(Path.Combine(folder!, run, $"{token.Cluster}.safetensors")));
-
-        Relay CreateRelay(string run)
-        {
-            var created = new Relay(options with { Run = run, LoggerFactory = new Logger(run) }, host);
-            RememberEnd(created.Admission, created.Endpoint.Options.Scope);
-            return created;
-        }
-
-        void StartModelStore(Relay run)
-        {
-            if (folder is not null)
-                ModelStore.Start(run, FileOf(run.Endpoint.Options.Run), TimeSpan.FromSeconds(arguments.GetValue(_saveInterval)));
-        }
     }
 
-    /// <summary>Saves the work that has arrived since the last save, because its workers may be gone. Returns false on failure.</summary>
-    private static bool SaveModels(RelayHost host)
+    private static void DescribeFolder(RelayFolder folder, RelayLog log)
     {
-        bool areSaved = true;
-        foreach (Relay relay in host.Relays)
-        {
-            if (relay.ModelStore is not { } store) continue;
-            string run = relay.Endpoint.Options.Run;
-
-            // The relay may be killed while it saves, and could print nothing then, so it warns beforehand.
-            if (store.HasUnsaved) Say("Saving the model before the relay stops. If it is killed now, only the last save remains.", run);
-            if (store.SaveAndStop()) continue;
-            Say("The relay could not save its newest model. Unless a worker still has it, the work since the last save is lost.", run);
-            areSaved = false;
-        }
-
-        return areSaved;
+        log.Say($"The relay keeps the model in {folder.ModelOf("").Newest}. A run with a name gets a subfolder.");
+        int runs = folder.Runs.Count();
+        if (runs > 0) log.Say($"The folder has {Screen.Plural(runs, "run")}. See 'dpwa runs'.");
     }
 
-    /// <summary>
-    /// Keeps the only state that a restart would lose: that the run has ended or is suspended, so that a late machine does
-    /// not train it again.
-    /// </summary>
-    private static void RememberEnd(Admission admission, string cluster)
+    /// <summary>Logs each change, and closes idle runs, until the user stops the relay.</summary>
+    private static async Task ServeAsync(RelayHost host, RelayLog log, CancellationToken ct)
     {
-        const string entry = "ended";
-        if (StateStore.OfRun(cluster) is not { } store) return;
-        if (store.Read(entry)?.Split(' ') is [var how, var by] && Enum.TryParse(how, out RankAction end) && int.TryParse(by, out int rank))
-            admission.End = new(end, rank);
-        admission.Ended += report => BestEffort.Run(() => store.Write(entry, $"{report.Action} {report.Rank}"));
-
-        const string suspension = "suspended";
-        if (int.TryParse(store.Read(suspension), out int suspendedBy)) admission.SuspendedBy = suspendedBy;
-        admission.SuspensionChanged += worker => store.TryWrite(suspension, $"{worker}");
-    }
-
-    /// <summary>Prints each change until the user stops the relay. A console that blocks does not hold up the traffic.</summary>
-    private static async Task ReportAsync(RelayHost host, int workers, CancellationToken ct)
-    {
-        Dictionary<string, HashSet<string>> connectedByRun = [];
-        HashSet<string> endedRuns = [];
+        var report = new RelayReport(host, log);
         while (!ct.IsCancellationRequested)
         {
-            foreach (Relay relay in host.Relays)
-            {
-                string run = relay.Endpoint.Options.Run;
-                HashSet<string> connected = connectedByRun.GetValueOrDefault(run) ?? [];
-                connectedByRun[run] = connected;
-                ReportConnections(relay, connected, workers);
-
-                if (relay.Admission.End is not { } end || endedRuns.Contains(run)) continue;
-                endedRuns.Add(run);
-                string outcome = end.Action == RankAction.Stop ? "was stopped" : "is complete";
-                Say($"The run {outcome}. Machines that join from now on exit without training.", run);
-            }
-
+            report.Update();
             host.CloseIdle();
             await Task.Delay(ReportInterval, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 
-    /// <summary>Brings the set of connected workers up to date, and prints each change.</summary>
-    private static void ReportConnections(Relay relay, HashSet<string> connected, int workers)
+    /// <summary>Saves the work that has arrived since the last save, because its workers may be gone. Returns false on failure.</summary>
+    private static bool SaveRuns(RelayHost host, RelayLog log)
     {
-        string run = relay.Endpoint.Options.Run;
-        string traffic = $"{Numbers.Bytes(relay.BytesForwarded)} forwarded";
-        string[] connectedNow = relay.CircuitBroker.Connected;
-        foreach (string name in connected.Except(connectedNow).ToList())
+        bool areSaved = true;
+        foreach (HostedRun run in host.Runs)
         {
-            connected.Remove(name);
-            Say($"{name} disconnected ({connected.Count} of {workers} workers, {traffic}).", run);
+            areSaved &= run.TrySaveEnd();
+            if (run.Relay.ModelStore is not { } store) continue;
+
+            // The relay may be killed while it saves, and could print nothing then, so it warns beforehand.
+            if (store.HasUnsaved)
+                log.Say("Saving the model before the relay stops. If it is killed now, only the last save remains.", run.Name);
+            if (store.SaveAndStop()) continue;
+            log.Say(
+                "The relay could not save its newest model. Unless a worker still has it, the work since the last save is lost.", run.Name);
+            areSaved = false;
         }
 
-        foreach (string name in connectedNow)
-        {
-            bool isNew = connected.Add(name);
-            if (isNew) Say($"{name} connected ({connected.Count} of {workers} workers, {traffic}).", run);
-        }
-    }
-
-    private static void Say(string text, string run = UnnamedRun)
-    {
-        string time = TimeProvider.System.GetLocalNow().ToString("yyyy-MM-dd HH:mm:ss", CultureInfo.InvariantCulture);
-        Console.Out.WriteLine($"{Ansi.OnOutput.Colour(time, Ansi.Dim)}  {(run is UnnamedRun ? "" : $"{run}: ")}{text}");
-    }
-
-    /// <summary>Prints the messages about the model. Clients without the key are not worth a line on an open port.</summary>
-    private sealed class Logger(string run) : SingleLogger
-    {
-        public override void Log<TState>(
-            LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
-        {
-            string text = $"{formatter(state, exception)}{exception}";
-            if (eventId.Name is not (nameof(LogMessages.ClientRejected) or nameof(LogMessages.PeerLeft)))
-                Say(logLevel >= LogLevel.Error ? Ansi.OnOutput.Colour(text, Ansi.Red) : text, run);
-        }
+        return areSaved;
     }
 }

@@ -61,7 +61,7 @@ internal static partial class TokenArgument
     {
         var token = JoinToken.Parse(SecretFile.ReadPublic(path, "a token"));
         if (!OperatingSystem.IsWindows() && File.GetUnixFileMode(path).HasFlag(UnixFileMode.OtherRead))
-            Console.Error.WriteLine($"Other users can read the token in {path}. Run 'chmod 600 {path}'.");
+            BestEffort.Run(() => Console.Error.WriteLine($"Other users can read the token in {path}. Run 'chmod 600 {path}'."));
         return token;
     }
 

@@ -2,6 +2,7 @@ using Dpwa.Membership;
 using Dpwa.Peers;
 using Dpwa.Ranks;
 using Dpwa.Relays;
+using Dpwa.Relays.Service;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
@@ -96,6 +97,13 @@ internal sealed class WorkerQuery : IWorkerQuery
             throw new TransportException(new Failure(FailureKind.Protocol, $"{_address} sent an invalid answer"));
         return answer with { IsFromRelay = sender == Relay.Id };
     }
+
+    /// <summary>Asks a relay for the list of its runs.</summary>
+    /// <exception cref="TransportException">No relay answers; the failure has the details.</exception>
+    public Task<Schema.RunList> ListRunsAsync(CancellationToken ct = default) => AskAsync(
+        new RawMessage(MessageType.RunsRequest),
+        static (call, body) => call.ReadBody(body, Schema.RunList.Parser, RunLister.Checked),
+        RunLister.MaxBytes, ct);
 
     /// <inheritdoc/>
     public void Dispose()

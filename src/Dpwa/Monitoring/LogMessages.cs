@@ -499,6 +499,21 @@ internal static partial class LogMessages
     [LoggerMessage(156, LogLevel.Warning, "This worker has lost its relay: {Why}. It keeps training, and reconnects when it can.")]
     public static partial void RelayLost(this ILogger logger, string why);
 
+    [LoggerMessage(260, LogLevel.Warning, "This worker cannot use the address {Address} of its token: {Why}.")]
+    public static partial void RendezvousRefuses(this ILogger logger, string address, string why);
+
+    [LoggerMessage(261, LogLevel.Information, "Refused the client at {Address}: {Why}.")]
+    public static partial void ClientRefused(this ILogger logger, string address, string why);
+
+    [LoggerMessage(262, LogLevel.Information, "{Client} at {Address} downloads the model.")]
+    public static partial void ModelIsDownloaded(this ILogger logger, string client, string address);
+
+    [LoggerMessage(263, LogLevel.Error, "{Why} The relay refuses the machines of this run, and serves the other runs.")]
+    public static partial void CannotOpenRun(this ILogger logger, string why);
+
+    [LoggerMessage(264, LogLevel.Error, "Cannot use {Path}, which says whether the run has ended: {Why}")]
+    public static partial void CannotKeepEnd(this ILogger logger, string path, string why);
+
     [LoggerMessage(157, LogLevel.Information, "This worker has reached the relay at {Address} again.")]
     public static partial void RelayIsBack(this ILogger logger, string address);
 

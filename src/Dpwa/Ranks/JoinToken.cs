@@ -22,7 +22,11 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
     /// <summary>The maximum number of addresses.</summary>
     public const int MaxAddresses = 8;
 
-    // Layout: the key; the world size as u16; the addresses as text, separated by spaces; a CRC-32 of all of these.
+    // Layout: the key; the world size as u16; words of text, separated by spaces; a CRC-32 of all of these. The words are the addresses
+    // and, if the key has been rotated, the mark followed by the digits of the cluster's name.
+    private const char ClusterMark = '#';
+    private const string ClusterPrefix = "training-";
+    private const int ClusterBytes = 6;
     private const int KeyBytes = 16;
     private const int AddressOffset = KeyBytes + sizeof(ushort);
 
@@ -36,8 +40,14 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
 
     public IReadOnlyList<WorkerAddress> Addresses => addresses;
 
-    /// <summary>The name of the cluster. It does not reveal the key.</summary>
-    public string Cluster => $"training-{Convert.ToHexStringLower(SHA256.HashData(key), 0, 6)}";
+    /// <summary>
+    /// The name of the cluster, which identifies its runs. The first key determines it, without being revealed by it, and later keys
+    /// inherit it.
+    /// </summary>
+    public string Cluster { get; private init; } = FirstClusterOf(key);
+
+    /// <summary>A hash by which a relay recognizes the key without storing it.</summary>
+    public byte[] KeyHash => SHA256.HashData(key);
 
     /// <summary>Returns the token of a new run, with a method or the default one.</summary>
     /// <exception cref="DpwaJoinException">There are too many workers.</exception>
@@ -66,6 +76,15 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
         return new(Convert.FromHexString(key), workers, [.. addresses.Select(Nameless).Distinct().Take(MaxAddresses)]);
     }
 
+    /// <summary>Returns true if a name has the form of <see cref="Cluster"/>; otherwise, false.</summary>
+    public static bool IsCluster(string name) =>
+        name.Length == ClusterPrefix.Length + 2 * ClusterBytes
+        && name.StartsWith(ClusterPrefix, StringComparison.Ordinal)
+        && name.Skip(ClusterPrefix.Length).All(char.IsAsciiHexDigitLower);
+
+    /// <summary>Returns this token for the runs of an existing cluster; null if the name is not that of a token's cluster.</summary>
+    public JoinToken? ForCluster(string name) => IsCluster(name) ? new JoinToken(key, workers, addresses) { Cluster = name } : null;
+
     /// <summary>Reads an untrusted token. White space is ignored, because mail and chat programs break long lines.</summary>
     /// <exception cref="DpwaConfigurationException">The text is no token, or a damaged one. The message does not repeat it.</exception>
     public static JoinToken Parse(string text)
@@ -82,6 +101,8 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
     public string Encode()
     {
         string text = string.Join(' ', addresses.Select(address => address.Address));
+        if (Cluster != FirstClusterOf(key))
+            text += $" {ClusterMark}{Cluster[ClusterPrefix.Length..]}";
         byte[] bytes = [.. key, 0, 0, .. Encoding.UTF8.GetBytes(text)];
         WriteUInt16LittleEndian(bytes.AsSpan(KeyBytes), (ushort)workers);
         return Prefix + Base64Url.EncodeToString([.. bytes, .. Crc32.Hash(bytes)]);
@@ -89,6 +110,8 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
 
     /// <summary>Returns a description without the secret.</summary>
     public override string ToString() => $"a token of {Cluster}";
+
+    private static string FirstClusterOf(byte[] key) => ClusterPrefix + Convert.ToHexStringLower(SHA256.HashData(key), 0, ClusterBytes);
 
     private static WorkerAddress Nameless(WorkerAddress address) => new("", address.Host, address.Port);
 
@@ -107,9 +130,11 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
         if (worldSize is 0 or > WorkerNames.MaxWorkers)
             return null;
 
-        HostAndPort?[] found = [.. Encoding.UTF8.GetString(fields.AsSpan(AddressOffset)).Split(' ').Select(HostAndPort.TryParse)];
+        string[] parts = Encoding.UTF8.GetString(fields.AsSpan(AddressOffset)).Split($" {ClusterMark}", 2);
+        HostAndPort?[] found = [.. parts[0].Split(' ').Select(HostAndPort.TryParse)];
         if (found.Length > MaxAddresses || found.Any(address => address?.Port is null))
             return null;
-        return new(fields[..KeyBytes], worldSize, [.. found.Select(address => address!.Anyone)]);
+        var token = new JoinToken(fields[..KeyBytes], worldSize, [.. found.Select(address => address!.Anyone)]);
+        return parts is [_, var digits] ? token.ForCluster(ClusterPrefix + digits) : token;
     }
 }

@@ -30,12 +30,18 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
     private readonly Dictionary<ulong, Callee> _callees = [];
 
     /// <summary>The names of the workers that are connected.</summary>
-    public string[] Connected
+    public string[] Connected => [.. Addresses.Keys];
+
+    /// <summary>The address from which each of them has connected.</summary>
+    public Dictionary<string, string> Addresses
     {
         get
         {
             lock (_lock)
-                return [.. _callees.Where(callee => IsListening(callee.Value)).Select(callee => endpoint.NameOf(callee.Key))];
+            {
+                return _callees.Where(callee => IsListening(callee.Value))
+                    .ToDictionary(callee => endpoint.NameOf(callee.Key), callee => callee.Value.Link!.Duplex.Remote);
+            }
         }
     }
 

@@ -113,6 +113,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         }
         catch (TransportException e)
         {
+            ReportRefusal(e.Failure);
             return e.Failure;
         }
 
@@ -176,6 +177,22 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         if (_hasLostRelay)
             endpoint.Log.Visible.Sometimes("relay is back", address.Address)?.RelayIsBack(address.Address);
         _hasLostRelay = false;
+    }
+
+    /// <summary>Tells the user if the relay has come back with another version or key, because waiting does not help then.</summary>
+    private void ReportRefusal(in Failure failure)
+    {
+        if (failure.Identity == IdentityFault.OtherAuthority)
+        {
+            const string why = "it has another key. If the key was rotated, start this machine again with the new token";
+            endpoint.Log.Visible.Once("rendezvous has another key", address.Address)?.RendezvousRefuses(address.Address, why);
+            return;
+        }
+
+        // A relay that keeps no models learns the names of the runs again within a second of its restart.
+        if (failure.CloseReason is CloseReason.None or CloseReason.Loading or CloseReason.NoSuchRun)
+            return;
+        endpoint.Log.Visible.Once("rendezvous refuses", failure.Text)?.RendezvousRefuses(address.Address, failure.Sentence);
     }
 
     private void ReportFirstAttempt(in Failure failure)

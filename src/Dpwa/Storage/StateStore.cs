@@ -37,6 +37,9 @@ internal sealed class StateStore(string folder)
     /// <summary>Returns a valid name of an entry or a subfolder for any text, such as a path.</summary>
     public static string Hash(string text) => $"{XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(text)):x16}";
 
+    /// <summary>Returns true for the errors of Linux, macOS and Windows when another process has locked a file.</summary>
+    public static bool IsLocked(Exception error) => error.HResult is 11 or 35 or unchecked((int)0x80070020);
+
     public StateStore Child(string name) => new(PathOf(name));
 
     public string PathOf(string name) => Path.Combine(folder, name);
@@ -100,9 +103,7 @@ internal sealed class StateStore(string folder)
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             held?.Dispose();
-
-            // The errors of Linux, macOS and Windows for a locked file.
-            return e.HResult is 11 or 35 or unchecked((int)0x80070020) ? null : throw NotWritable(e);
+            return IsLocked(e) ? null : throw NotWritable(e);
         }
     }
 

@@ -1,4 +1,5 @@
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Ranks;
 
 namespace Dpwa.Cli.Tests.Join;
 
@@ -47,22 +48,22 @@ public sealed class InviteTests : TokenTest
 
         Assert.Equal(2, run.ExitCode);
         Assert.Contains($"Check that its firewall allows port {Port}.", run.ErrorText);
-        Assert.Empty(Directory.GetFiles(Folder.Location, "key", SearchOption.AllDirectories));
+        Assert.Empty(Directory.GetFiles(Folder.Location, "*key", SearchOption.AllDirectories));
     }
 
     [Fact]
-    public async Task A_join_that_was_killed_while_it_waited_leaves_no_second_key()
+    public async Task A_machine_that_joins_leaves_no_key_on_its_disk_even_if_it_is_killed()
     {
         string token = NewToken();
         await using DpwaProcess killed = Start("machine", "--join", token);
         await killed.Output.FirstAsync(line => line.Contains("Check that 'dpwa relay' or a worker runs there"));
         await killed.SignalAsync("KILL");
         await killed.ExitCodeAsync();
-        Assert.Single(Directory.GetFiles(Folder.Location, "key", SearchOption.AllDirectories));
 
-        await RunAsync("machine", "--join", token, "--wait", "0");
-
-        Assert.Empty(Directory.GetFiles(Folder.Location, "key", SearchOption.AllDirectories));
+        string[] texts = [.. Directory.GetFiles(Folder.Location, "*", SearchOption.AllDirectories).Select(File.ReadAllText)];
+        JoinToken parsed = JoinToken.Parse(token);
+        Assert.Contains(texts, text => text.Contains(parsed.Cluster));
+        Assert.DoesNotContain(texts, text => text.Contains(parsed.Key) || text.Contains(token));
     }
 
     [Fact]
@@ -97,7 +98,7 @@ public sealed class InviteTests : TokenTest
         Assert.Contains("Check that 'dpwa relay' or a worker runs there", (await DpwaAsync("pull", token, file)).ErrorText);
         await using DpwaProcess relay = StartOn("relay", "relay", token, "--keep", "kept");
         await relay.Output.FirstAsync(line => line.Contains("listens"));
-        Assert.Contains("has none. Check --run", (await DpwaAsync("pull", token, file)).ErrorText);
+        Assert.Contains("has none. 'dpwa runs' lists the runs", (await DpwaAsync("pull", token, file)).ErrorText);
         Folder.Write("end", "");
         await using DpwaProcess both = Start("both", "--join", token, "--local", "2");
         Assert.Equal(0, await both.ExitCodeAsync());

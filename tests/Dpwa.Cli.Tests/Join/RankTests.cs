@@ -1,23 +1,28 @@
 using Dpwa.Ranks;
 using Dpwa.Ranks.Client;
 using Dpwa.Relays;
+using Dpwa.Relays.Service;
 using Dpwa.Simulation.Machines;
+using Dpwa.Tests.Shared;
 
 namespace Dpwa.Cli.Tests.Join;
 
 /// <summary>Tests in virtual time how three machines get, keep and lose the two ranks of a run.</summary>
-public sealed class RankTests
+public sealed class RankTests : IDisposable
 {
     private const int Server = 0;
 
-    private static readonly DpwaOptions Options = new() { Discovery = new() { Gossip = 2 } };
+    private static readonly DpwaOptions Options = new() { Cluster = "training", Discovery = new() { Gossip = 2 } };
     private static readonly WorkerAddress[] Addresses = [.. Enumerable.Range(0, 4).Select(i => new WorkerAddress($"m{i}", "host", 1 + i))];
     private static readonly TimeSpan AWhile = 3 * Admission.LeaseTime;
 
     private readonly VirtualCluster _cluster = new(new() { Workers = Addresses }, seed: 1);
     private readonly VirtualMachine _first, _second, _third;
+    private readonly TemporaryFolder _folder = new();
 
     public RankTests() => (_first, _second, _third) = (Machine(1), Machine(2), Machine(3));
+
+    public void Dispose() => _folder.Dispose();
 
     [Fact]
     public void A_machine_that_starts_before_its_relay_says_so_once_and_joins_later()
@@ -135,13 +140,117 @@ public sealed class RankTests
         Assert.Empty(relay.Relays);
     }
 
+    [Fact]
+    public void A_machine_waits_while_the_relay_loads_the_model_and_says_so_once()
+    {
+        var loadTime = TimeSpan.FromMinutes(2);
+        int loads = 0;
+        StartRelay(load: relay =>
+        {
+            loads++;
+            return relay.Endpoint.PauseAsync(loadTime);
+        });
+
+        Assert.Equal(0, RankOf(Join(_first)));
+
+        Assert.Equal(1, loads);
+        Assert.InRange(_cluster.Now, loadTime, loadTime + AWhile);
+        Assert.Single(_first.Said, line => line.Contains("the relay is still loading the model"));
+        Assert.DoesNotContain(_first.Said, line => line.Contains("firewall"));
+    }
+
+    [Fact]
+    public void A_model_that_loads_quickly_is_not_worth_a_message()
+    {
+        StartRelay(load: relay => relay.Endpoint.PauseAsync(HostedRun.MaxHold / 2));
+
+        RankOf(Join(_first));
+
+        Assert.DoesNotContain(_first.Said, line => line.Contains("loading"));
+    }
+
+    [Fact]
+    public void An_unreadable_run_is_refused_at_once_stops_no_other_and_is_tried_again_later()
+    {
+        bool isBroken = true;
+        Directory.CreateDirectory(_folder["a"]);
+        File.WriteAllText(Files.ModelOf("a").Newest, "");
+        StartRelay(Files, relay => isBroken && relay.Endpoint.Options.Run == "a" ? throw new FormatException() : default);
+
+        Assert.Contains("cannot load the model", Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(1, "a")))).Message);
+        Assert.InRange(_cluster.Now, TimeSpan.Zero, HostedRun.MaxHold);
+        Assert.Equal(0, RankOf(Join(Machine(2, "b"))));
+
+        _cluster.Kill(2);
+        isBroken = false;
+        _cluster.Run(HostedRun.RetryAfter);
+        Assert.Equal(0, RankOf(Join(Machine(3, "a"))));
+    }
+
+    [Fact]
+    public void A_restarted_relay_knows_from_its_folder_that_a_run_is_complete_and_does_not_load_its_model()
+    {
+        StartRelay(Files);
+        Complete(Machine(1, "a"));
+        _cluster.Kill(Server);
+
+        bool hasLoaded = false;
+        StartRelay(Files, _ =>
+        {
+            hasLoaded = true;
+            return default;
+        });
+
+        Assert.True(Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(2, "a")))).HasRunEnded);
+        Assert.False(hasLoaded);
+    }
+
+    [Fact]
+    public void The_name_of_a_deleted_run_is_free_at_once()
+    {
+        StartRelay(Files);
+        Complete(Machine(1, "a"));
+        _cluster.Kill(1);
+
+        Directory.Delete(_folder["a"], recursive: true);
+
+        Assert.Equal(0, RankOf(Join(Machine(2, "a"))));
+    }
+
+    [Fact]
+    public void An_end_that_could_not_be_written_holds_and_is_written_once_the_disk_allows_it()
+    {
+        RelayHost relay = StartRelay(Files);
+        _folder.Write("a", "A file in place of the run's folder stands for a full disk.");
+        Complete(Machine(1, "a"));
+        _cluster.Kill(1);
+        _cluster.Run(AWhile);
+        relay.CloseIdle();
+        Assert.True(Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(2, "a")))).HasRunEnded);
+
+        File.Delete(_folder["a"]);
+        relay.CloseIdle();
+
+        Assert.True(RunEndFile.TryRead(Files.EndOf("a"))!.HasCompletedBy);
+    }
+
+    private RelayFolder Files => new(_folder.Location, Options.Cluster);
+
+    private void Complete(VirtualMachine machine)
+    {
+        RankOf(Join(machine));
+        Task report = Start(() => machine.LeaseKeeper.ReportEndAsync(RankAction.Complete, machine.Said.Add, default));
+        while (!report.IsCompleted)
+            _cluster.RunNext();
+    }
+
     private VirtualMachine Machine(int index, string run = "") =>
         new(_cluster.Host(index) ?? _cluster.StartHost(index), Options with { Run = run }, Addresses[Server] with { Name = "" });
 
-    private RelayHost StartRelay()
+    private RelayHost StartRelay(RelayFolder? folder = null, Func<Relay, ValueTask>? load = null)
     {
         VirtualHost host = _cluster.StartHost(Server);
-        var relay = new RelayHost(Options, host, run => new(Options with { Run = run }, host), load: static _ => { });
+        var relay = new RelayHost(run => Options with { Run = run }, host) { Folder = folder, LoadModel = load };
         host.Accept = relay.Endpoint.Connections.AcceptedAsync;
         return relay;
     }

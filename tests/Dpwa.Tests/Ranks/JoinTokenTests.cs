@@ -32,6 +32,24 @@ public class JoinTokenTests
     }
 
     [Fact]
+    public void A_token_with_another_key_can_belong_to_the_same_cluster()
+    {
+        string key = JoinToken.NewKey();
+
+        var read = JoinToken.Parse(JoinToken.Of(key, workers: 5, Token.Addresses)!.ForCluster(Token.Cluster)!.Encode());
+
+        Assert.Equal((key, 5, Token.Cluster), (read.Key, read.Workers, read.Cluster));
+        Assert.Equal(Token.Addresses, read.Addresses);
+    }
+
+    /// <summary>The name of the cluster is part of the names of files.</summary>
+    [Theory]
+    [InlineData("training-../../../etc")]
+    [InlineData("training-0123456789a")]
+    [InlineData("")]
+    public void A_token_cannot_name_any_other_cluster(string name) => Assert.Null(Token.ForCluster(name));
+
+    [Fact]
     public void Each_training_has_its_own_key_and_cluster()
     {
         JoinToken[] tokens = [.. Enumerable.Range(0, 100).Select(_ => JoinToken.Of(JoinToken.NewKey(), 3, Token.Addresses)!)];

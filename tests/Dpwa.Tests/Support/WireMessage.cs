@@ -67,6 +67,8 @@ internal readonly record struct WireMessage
     public static async Task<WireMessage> ReadAsync(Func<int, Task<byte[]>> read)
     {
         byte[] start = await read(Envelope.Size);
+        if (CloseFrame.TryRead(start) is { } frame)
+            throw new EndOfStreamException($"The connection was closed: {frame.Reason}.");
         Assert.Equal(EnvelopeFault.None, Envelope.TryRead(start, out Envelope envelope));
         return Decode([.. start, .. await read(envelope.ContentWithChecksum)]);
     }

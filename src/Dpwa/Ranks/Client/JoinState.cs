@@ -27,7 +27,7 @@ internal sealed record JoinRecord(string Cluster, int Workers, string Logs, bool
     /// <summary>The restart count for the next start of this machine's workers; 0 if they have never started.</summary>
     public int Starts { get; init; }
 
-    /// <summary>Whether all workers of this machine have completed the run. The key is deleted then.</summary>
+    /// <summary>Whether all workers of this machine have completed the run.</summary>
     public bool IsFinished { get; init; }
 }
 
@@ -37,7 +37,8 @@ internal sealed record JoinRecord(string Cluster, int Workers, string Logs, bool
 /// </summary>
 /// <remarks>
 /// Each state is a folder in the user's data directory. <see cref="Open"/> locks one, so that two launchers on the same
-/// machine do not use the same leases, and <see cref="Dispose"/> releases it.
+/// machine do not use the same leases, and <see cref="Dispose"/> releases it. A machine that joins is given the token each time, so
+/// only the machine that has invited keeps the key for a restart, until the run is complete.
 /// </remarks>
 internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposable
 {
@@ -51,11 +52,14 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
     /// <summary>The lock that keeps other processes out of the folder; null if this state was only listed.</summary>
     private IDisposable? _lock;
 
+    private TemporaryKey? _temporaryKey;
+
     public string Folder => store.Folder;
 
     public JoinRecord Record { get; private set; } = record;
 
-    public string KeyFile => store.PathOf(KeyEntry);
+    /// <summary>The path from which this machine's processes read the key, after <see cref="WriteKey"/>.</summary>
+    public string KeyFile => _temporaryKey?.Path ?? store.PathOf(KeyEntry);
 
     public string ConfigFile => store.PathOf(ConfigEntry);
 
@@ -115,7 +119,10 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
         var created = new JoinState(
             Root.Child($"join-{Guid.NewGuid():N}"),
             new(cluster, request.Token.Workers, logs, request.Invites) { Command = [.. request.Command] });
-        return All().Where(saved => saved.Record.Cluster == cluster && (!saved.Record.HasInvited || saved.Record.Logs == logs))
+
+        // A rotated token may have another world size, to which the saved ranks do not apply.
+        return All().Where(saved => saved.Record.Cluster == cluster && saved.Record.Workers == request.Token.Workers)
+            .Where(saved => !saved.Record.HasInvited || saved.Record.Logs == logs)
             .OrderByDescending(saved => saved.Record.Logs == logs)
             .Append(created)
             .First(saved => saved.TryLock());
@@ -124,7 +131,14 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
     /// <summary>Returns the key; empty if it has been deleted.</summary>
     public string ReadKey() => store.Read(KeyEntry) ?? "";
 
-    public void WriteKey(string key) => store.Write(KeyEntry, key, isSecret: true);
+    /// <exception cref="IOException">The key cannot be written.</exception>
+    public void WriteKey(string key)
+    {
+        if (Record.HasInvited)
+            store.Write(KeyEntry, key, isSecret: true);
+        else
+            _temporaryKey = new TemporaryKey(key, store);
+    }
 
     public void WriteConfig(DpwaOptions options) => store.Write(ConfigEntry, PublishedConfig.Format(options));
 
@@ -143,7 +157,8 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
     /// <summary>Releases the state, and deletes what this machine will not need to rejoin.</summary>
     public void Dispose()
     {
-        if (Record.IsFinished)
+        _temporaryKey?.Dispose();
+        if (Record.IsFinished || !Record.HasInvited)
             store.Delete(KeyEntry);
         _lock?.Dispose();
         if (Record.Leases is [])

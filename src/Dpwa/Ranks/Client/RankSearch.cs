@@ -31,7 +31,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
 
     private readonly long _start = contacts.Time.GetTimestamp();
     private readonly TimeSpan _limit = wait ?? DefaultWait;
-    private bool _hasReportedSilence;
+    private readonly HashSet<CloseReason> _reportedCauses = [];
     private bool _hasReportedFullRun;
 
     /// <summary>Whether the machine starts without having reached the run, because its user does not want to wait at all.</summary>
@@ -106,26 +106,45 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
                 .Select(reply => reply.From),
         ];
 
-        // A machine must not train alone by mistake, unless its user does not want to wait at all.
-        if (reached.Length > 0 || (mayGoAlone && _limit == TimeSpan.Zero))
+        if (reached.Length > 0)
             return reached;
 
         // Waiting helps if an address is down or not ready, but not if all addresses of the token reject this machine.
-        bool isHopeless = replies.Take(contacts.Rendezvous.Count).All(reply => reply.Failure is { IsAway: false, IsNormal: false });
-        if (HasTimedOut || isHopeless)
+        if (replies.Take(contacts.Rendezvous.Count).All(reply => reply.Failure is { IsAway: false, IsNormal: false }))
             throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(replies[0])}");
-        if (!_hasReportedSilence)
-            say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for the run: {RunContacts.Explain(replies[0])}");
-        _hasReportedSilence = true;
+
+        // A machine must not train alone by mistake, unless its user does not want to wait at all.
+        if (!mayGoAlone || _limit > TimeSpan.Zero)
+            ReportWait(replies[0]);
         return [];
     }
 
-    /// <summary>Waits for the leases of another run to expire, because its user may just have interrupted it.</summary>
+    /// <summary>Tells the user once for each cause why this machine waits.</summary>
+    /// <exception cref="DpwaJoinException">It has waited long enough.</exception>
+    private void ReportWait(RankReply cause)
+    {
+        if (HasTimedOut)
+            throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(cause)}");
+        bool isNewCause = _reportedCauses.Add(cause.Failure.CloseReason);
+        if (isNewCause)
+            say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for the run: {RunContacts.Explain(cause)}");
+    }
+
+    /// <summary>
+    /// Waits while a relay loads the run, because only that relay can say whether it has a model. Also waits for the leases of another
+    /// run to expire, because its user may just have interrupted it.
+    /// </summary>
     private async Task<RankReply[]> ProbeAsync()
     {
         for (long start = contacts.Time.GetTimestamp(); ; await Task.Delay(Pause, contacts.Time, ct))
         {
             RankReply[] replies = await contacts.ProbeAsync(contacts.All);
+            if (replies.FirstOrDefault(reply => reply.Failure.CloseReason == CloseReason.Loading) is { } loading)
+            {
+                ReportWait(loading);
+                continue;
+            }
+
             if (replies.FirstOrDefault(reply => reply.Answer?.Verdict == RankVerdict.Occupied)?.Answer is not { } answer)
                 return replies;
             if (contacts.Time.GetElapsedTime(start) < 1.5 * Admission.LeaseTime)

@@ -50,18 +50,30 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
         }));
 
     /// <summary>Finds out which addresses answer.</summary>
-    /// <exception cref="DpwaJoinException">One of them reports that the run has ended.</exception>
+    /// <exception cref="DpwaJoinException">One of them reports that the run has ended, or that it cannot be continued.</exception>
     public async Task<RankReply[]> ProbeAsync(IEnumerable<WorkerAddress> addresses)
     {
         RankReply[] replies = await AskAsync(addresses, new(RankAction.Probe));
-        if (replies.FirstOrDefault(reply => reply.Answer?.Verdict is RankVerdict.Completed or RankVerdict.Stopped) is { } ended)
-            throw new DpwaJoinException(DescribeEnd(ended, me.Options.Run), hasRunEnded: true);
+        foreach (RankReply reply in replies)
+        {
+            if (reply.Failure.CloseReason is CloseReason.Complete or CloseReason.Stopped)
+                throw new DpwaJoinException(DescribeEnd(reply, me.Options.Run), hasRunEnded: true);
+
+            // Another address might admit this machine, which would then begin the run again.
+            if (reply.Failure.CloseReason is CloseReason.Unreadable or CloseReason.OnlyWeights)
+                throw new DpwaJoinException($"Cannot join the run: {Explain(reply)}");
+        }
+
         return replies;
     }
 
     /// <summary>Returns the description of a failed attempt to reach the run, with its remedies.</summary>
     public static string Explain(RankReply reply) => reply.Failure switch
     {
+        { CloseReason: CloseReason.NoSuchRun } => $"{reply.Failure.Text}. Check --run. 'dpwa runs' lists the runs that it keeps.",
+        { CloseReason: CloseReason.Unreadable } => $"{reply.Failure.Text}. The relay's log says why.",
+        { CloseReason: CloseReason.OnlyWeights } =>
+            $"{reply.Failure.Text}. Get them with 'dpwa pull', load them in your program, and choose a new name with --run.",
         { IsAway: true } or { Kind: FailureKind.NotReady } => $"""
             {reply.Failure.Text}.
             - Check that 'dpwa relay' or a worker runs there. If that machine has failed, get a new token with 'dpwa token' on another one.
@@ -69,7 +81,8 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
             - If this machine reaches {reply.From.Host} at another address, pass --via. If it is this machine, pass --address {reply.From}.
             """,
         { Identity: IdentityFault.OtherAuthority or IdentityFault.Encrypted } =>
-            $"the token does not belong to the run at {reply.From}. Use the token of the relay or the worker that runs there.",
+            $"the token does not belong to the run at {reply.From}, or its key has been rotated. Use the token of the relay or the "
+                + "worker that runs there.",
         { Kind: FailureKind.OtherCluster } => $"{reply.From} has no run of this name. Check --run, or the option 'run'.",
         _ => $"{reply.Failure.Sentence}.",
     };
@@ -78,7 +91,7 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
     {
         const string chooseName = "choose a new name with --run or the option 'run'";
         string run = name is "" ? "The run of this token" : $"The run '{name}'";
-        if (reply.Answer!.Verdict == RankVerdict.Completed)
+        if (reply.Failure.CloseReason == CloseReason.Complete)
             return $"{run} is already complete, as {reply.From} reports. To train again, {chooseName}.";
         return $"{run} was stopped before it was complete, as {reply.From} reports. If that was not early stopping, continue it: "
             + $"{chooseName}, and let the program resume from its last checkpoint.";

@@ -13,7 +13,9 @@ internal static class LinkEndReport
             NoteHangUp(endpoint, link, peer, wasClosedByPeer);
 
         Failure failure = link.End.Failure;
-        if (!link.End.IsReported && IsMisbehavior(failure))
+        if (failure.CloseReason != CloseReason.None && link is { IsOutgoing: false, Duplex.Identity: not null })
+            ReportRefused(endpoint, link, failure);
+        else if (!link.End.IsReported && IsMisbehavior(failure))
             ReportRejected(endpoint, link, failure);
 
         // A client that hangs up during its handshake is not logged, because a peer that shuts down does that too.
@@ -45,6 +47,13 @@ internal static class LinkEndReport
         endpoint.CountRejection(failure.Kind);
         string client = endpoint.Peers.Find(link.Peer)?.Name ?? "a client";
         endpoint.Log.Once("rejected", $"{failure.Kind} {failure.Identity}")?.ClientRejected(client, failure.Kind, failure.Text);
+    }
+
+    /// <summary>Reports a client with the key that was told why it is not served. It may try again, so not each time is logged.</summary>
+    private static void ReportRefused(RpcEndpoint endpoint, Link link, in Failure failure)
+    {
+        string subject = $"{link.Duplex.Source} {failure.CloseReason} {failure.Kind}";
+        endpoint.Log.Visible.Sometimes("refused", subject)?.ClientRefused(link.Duplex.Remote, failure.Sentence);
     }
 
     private static void NoteGoodbye(RpcEndpoint endpoint, Link link)

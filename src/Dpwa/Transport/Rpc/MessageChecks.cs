@@ -11,11 +11,13 @@ internal static class MessageChecks
     /// <exception cref="TransportException">The envelope is invalid, or one side does not accept the other's identity.</exception>
     public static Envelope ReadEnvelope(ReadOnlySpan<byte> bytes, IDuplex from)
     {
+        if (CloseFrame.TryRead(bytes) is { } frame)
+            throw new TransportException(CloseFrames.Describe(frame, from.Remote));
         EnvelopeFault fault = Envelope.TryRead(bytes, out Envelope envelope);
         if (fault == EnvelopeFault.Checksum)
             throw Corrupted(from);
         if (fault == EnvelopeFault.OtherVersion)
-            throw Wrong($"uses protocol version {bytes[4]}, but this worker uses version {Envelope.CurrentVersion}");
+            throw CloseFrames.SendOtherVersion(from, version: bytes[4]);
         if (fault != EnvelopeFault.None)
             throw Wrong("does not speak the Dpwa protocol");
         if (envelope is { Type: MessageType.Refusal, Reason: RefusalReason.NotAuthenticated })

@@ -46,7 +46,7 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity, 
         var listener = SocketListener.Listen(self, client =>
         {
             NonBlockingSocket socket = Adopt(client);
-            IDuplex duplex = Open(socket, $"{client.RemoteEndPoint}");
+            IDuplex duplex = Open(socket, AddressOf(client));
             socket.Run(() => Begin(() => accepted(duplex)));
             _aborted.WaitUntilFew();
         });
@@ -121,6 +121,14 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity, 
     private NonBlockingSocket Adopt(Socket client) => threads == ThreadModel.Pooled
         ? new PooledSocket(client, _handshakes) { Aborted = _aborted }
         : new DedicatedSocket(client, isAccepted: true) { Aborted = _aborted, Handshakes = _handshakes };
+
+    /// <summary>A socket for both families reports an IPv4 client as ::ffff:203.0.113.5, which no operator would search for.</summary>
+    private static string AddressOf(Socket client)
+    {
+        if (client.RemoteEndPoint is IPEndPoint { Address.IsIPv4MappedToIPv6: true } mapped)
+            return $"{mapped.Address.MapToIPv4()}:{mapped.Port}";
+        return $"{client.RemoteEndPoint}";
+    }
 
     private IDuplex Open(NonBlockingSocket socket, string remote)
     {

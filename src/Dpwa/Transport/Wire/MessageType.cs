@@ -89,6 +89,10 @@ internal enum MessageType : byte
     /// <summary>Carries the fingerprints of the sender's experiment. The response has those of the receiver.</summary>
     ExperimentRequest = 39,
     Experiment = 40,
+
+    /// <summary>Asks a relay for the list of its runs, which is the body of the response.</summary>
+    RunsRequest = 41,
+    Runs = 42,
 }
 
 /// <summary>Extensions of <see cref="MessageType"/>.</summary>
@@ -100,7 +104,7 @@ internal static class MessageTypes
             or MessageType.StreamRequest or MessageType.StatusRequest or MessageType.CallBackRequest or MessageType.AddressRequest
             or MessageType.RankRequest or MessageType.CircuitRequest or MessageType.CallsRequest or MessageType.GreetingRequest
             or MessageType.MainStateRequest or MessageType.ProfileRequest or MessageType.BlocksRequest or MessageType.ManifestRequest
-            or MessageType.ExperimentRequest;
+            or MessageType.ExperimentRequest or MessageType.RunsRequest;
 
     /// <summary>Returns true if a message is a request of a later version. New requests have odd values.</summary>
     public static bool IsUnknownRequest(this MessageType type) => (byte)type % 2 == 1 && !Enum.IsDefined(type);
@@ -110,11 +114,13 @@ internal static class MessageTypes
         type is MessageType.Heartbeat or MessageType.HeartbeatReply or MessageType.Goodbye;
 
     /// <summary>Returns true if a request is for whoever listens at an address, even if that is not the expected worker.</summary>
-    public static bool IsForAnyone(this MessageType type) => type is MessageType.GreetingRequest or MessageType.RankRequest;
+    public static bool IsForAnyone(this MessageType type) =>
+        type is MessageType.GreetingRequest or MessageType.RankRequest or MessageType.RunsRequest;
 
     /// <summary>Returns true if a body follows a message.</summary>
     public static bool HasBody(this MessageType type) =>
-        type is MessageType.Snapshot or MessageType.Layout or MessageType.Status or MessageType.Blocks or MessageType.Manifest;
+        type is MessageType.Snapshot or MessageType.Layout or MessageType.Status or MessageType.Blocks or MessageType.Manifest
+            or MessageType.Runs;
 
     /// <summary>Returns true if a message is a valid response to a request.</summary>
     public static bool Answers(this MessageType type, MessageType request) => type == MessageType.Refusal || type == request + 1;

@@ -124,7 +124,7 @@ public abstract class LyingPeerSuite(string method)
     public void Another_version_of_the_protocol_is_reported() => IsRejected(
         r => Frames.Changed(Answers.Good(r), bytes => bytes[4] = 1),
         FailureKind.Protocol,
-        $"uses protocol version 1, but this worker uses version {Envelope.CurrentVersion}");
+        $"uses protocol version 1, but this machine uses version {Envelope.CurrentVersion}");
 
     [Fact]
     public void A_web_server_is_not_taken_for_a_worker() => IsRejected(

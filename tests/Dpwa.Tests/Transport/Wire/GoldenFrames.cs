@@ -153,6 +153,8 @@ internal static class GoldenFrames
         new("manifest", Answering, new RawMessage(MessageType.Manifest), Body: Described.Encode()),
         OfExperiment("experiment-request", MessageType.ExperimentRequest, Asking, factor: 2),
         OfExperiment("experiment", MessageType.Experiment, Answering with { Phase = EntryPhase.CommonStart, Rank = 1 }, factor: 3),
+        new("runs-request", Asking, new RawMessage(MessageType.RunsRequest)),
+        new("runs", Answering, new RawMessage(MessageType.Runs), Body: Fields(Nested(1, Text(1, "lora"), Number(2, 2)), Number(2, 1))),
     ];
 
     private static WireMessage Published => Answering with { Sequence = 4, AgeMicroseconds = 1500 };

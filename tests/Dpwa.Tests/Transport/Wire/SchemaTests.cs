@@ -43,10 +43,10 @@ public class SchemaTests
         OldFiles.AddIfAsked(path);
     }
 
-    /// <summary>The library converts between the two with a cast.</summary>
+    /// <summary>The library converts between the two with a cast. It uses <c>RunState</c> as it is generated.</summary>
     [Fact]
     public void An_enum_of_the_schema_has_the_values_of_the_enum_that_the_library_uses() =>
-        Assert.All(Files.SelectMany(file => file.EnumTypes), schema =>
+        Assert.All(Files.SelectMany(file => file.EnumTypes).Where(schema => schema.ClrType != typeof(Schema.RunState)), schema =>
         {
             Type own = Types.Single(type => type.Name == schema.Name && type != schema.ClrType);
             Assert.Equal(ValuesOf(own), ValuesOf(schema.ClrType).Where(value => value.Name != "Unspecified"));

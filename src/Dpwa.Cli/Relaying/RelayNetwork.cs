@@ -1,7 +1,7 @@
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
 
-namespace Dpwa.Cli.Join;
+namespace Dpwa.Cli.Relaying;
 
 /// <summary>The network of the process of <c>dpwa relay</c>, with a fixed number of threads.</summary>
 internal static class RelayNetwork

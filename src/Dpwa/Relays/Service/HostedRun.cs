@@ -1,0 +1,171 @@
+using Dpwa.Configuration;
+using Dpwa.Monitoring;
+using Dpwa.Ranks;
+using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Wire;
+
+namespace Dpwa.Relays.Service;
+
+/// <summary>A run that a <see cref="RelayHost"/> has open. It passes each request on to its relay, or tells the client why not.</summary>
+/// <remarks>
+/// The model stays on the disk until a request needs it, and is then loaded in the background. Without its model, a run admits
+/// nobody, because its workers would start from scratch and overwrite the file.
+/// </remarks>
+internal sealed class HostedRun : IEndpointOwner
+{
+    /// <summary>The time for which a request waits for the model. Most models load sooner, and no client times out that soon.</summary>
+    public static readonly TimeSpan MaxHold = TimeSpan.FromSeconds(1);
+
+    /// <summary>The time after a failed load until the next attempt. The operator may have freed memory, or restored the file.</summary>
+    public static readonly TimeSpan RetryAfter = TimeSpan.FromSeconds(30);
+
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(10);
+
+    private readonly Lock _lock = new();
+    private readonly Func<Relay, ValueTask> _loadModel;
+    private readonly RunEndFile? _endFile;
+    private volatile ModelState _state;
+    private TimeSpan _retriesAt;
+
+    /// <param name="relay">The relay, whose requests go through this object from now on.</param>
+    /// <param name="endFile">The path of the <see cref="RunEndFile"/>; null to keep the end only in memory.</param>
+    /// <param name="loadModel">Gives the relay its <see cref="Relay.ModelStore"/>, if models are kept. It may block.</param>
+    public HostedRun(Relay relay, string? endFile, Func<Relay, ValueTask> loadModel)
+    {
+        Relay = relay;
+        _loadModel = loadModel;
+        if (endFile is not null)
+            _endFile = new RunEndFile(endFile, relay.Admission, Log);
+        relay.Endpoint.Owner = this;
+    }
+
+    private enum ModelState
+    {
+        NotLoaded,
+        Loading,
+        Loaded,
+        Unreadable,
+    }
+
+    public Relay Relay { get; }
+
+    public string Name => Relay.Endpoint.Options.Run;
+
+    /// <summary>The time at which the host has last found the run in use.</summary>
+    public TimeSpan UsedAt { get; set; }
+
+    public bool IsUnreadable => _state == ModelState.Unreadable;
+
+    /// <summary>Whether the run goes on, and a machine holds a lease or has a worker that is connected.</summary>
+    public bool HasMachines => Relay.Admission.End is null && (Relay.Admission.IsLive || Relay.CircuitBroker.Connected.Length > 0);
+
+    /// <summary>Whether closing the run would lose something, or repeat a load.</summary>
+    public bool IsBusy => _state == ModelState.Loading || Relay.ModelStore is { HasUnsaved: true } || _endFile is { HasUnsaved: true };
+
+    /// <summary>Whether the run has read or written a file.</summary>
+    public bool HasHadFiles =>
+        IsUnreadable || _endFile is { IsOnDisk: true } || Relay.ModelStore is { Saved.Run: > 0 } or { CanContinue: false };
+
+    private WorkerLog Log => Relay.Endpoint.Log.Visible;
+
+    public void WriteRunHeader(ref WireWriter writer) => Relay.WriteRunHeader(ref writer);
+
+    public async ValueTask AnswerAsync(Link link)
+    {
+        RankRequest? rankRequest = RankRequestOf(link);
+        bool asksToJoin = rankRequest?.Action is RankAction.Probe or RankAction.Acquire;
+        if (asksToJoin)
+            RefuseIfEnded(link);
+
+        // A machine that is refused because of another run must not make the relay hold two models.
+        bool isTurnedAway = asksToJoin && !Relay.Admission.IsLive && Relay.Admission.Occupant() is not null;
+        bool takesPart = link.Record is not null || (rankRequest is not null && !isTurnedAway);
+        bool asksForModel = link.Message.Type is MessageType.ManifestRequest or MessageType.Ping or MessageType.Fetch;
+        if (takesPart || asksForModel)
+            await RequireModelAsync(link).ConfigureAwait(false);
+        if (takesPart && Relay.ModelStore is { CanContinue: false })
+            throw Refuse(link, CloseReason.OnlyWeights, "only the weights of the run can be read, not its progress");
+
+        LogDownload(link);
+        await Relay.AnswerAsync(link).ConfigureAwait(false);
+    }
+
+    /// <summary>Writes the end of the run, if an earlier attempt has failed. Returns false if the disk still lacks it.</summary>
+    public bool TrySaveEnd() => _endFile?.TrySave() ?? true;
+
+    /// <summary>Returns the request for a rank that has just arrived on a link; null for any other message.</summary>
+    private RankRequest? RankRequestOf(Link link) =>
+        link.Message.Type == MessageType.RankRequest ? RankRequest.TryRead(link, Relay.Endpoint.Peers.WorkerCount) : null;
+
+    private static Exception Refuse(Link link, CloseReason reason, string why) => CloseFrames.Send(link.Duplex, reason, why);
+
+    private void RefuseIfEnded(Link link)
+    {
+        RankAction? end = Relay.Admission.End?.Action;
+        if (end == RankAction.Complete)
+            throw Refuse(link, CloseReason.Complete, "the run is already complete");
+        if (end == RankAction.Stop)
+            throw Refuse(link, CloseReason.Stopped, "the run was stopped for good");
+    }
+
+    /// <exception cref="Transport.TransportException">The model is not in memory, and the client has been told why.</exception>
+    private async ValueTask RequireModelAsync(Link link)
+    {
+        RpcEndpoint endpoint = Relay.Endpoint;
+        if (TryBeginLoad())
+            endpoint.Host.Run(LoadAsync);
+
+        TimeSpan heldUntil = endpoint.Now + MaxHold;
+        while (_state == ModelState.Loading && endpoint.Now < heldUntil)
+            await endpoint.PauseAsync(PollInterval).ConfigureAwait(false);
+
+        ModelState state = _state;
+        if (state == ModelState.Loading)
+            throw Refuse(link, CloseReason.Loading, "the relay is still loading the model of the run");
+        if (state == ModelState.Unreadable)
+            throw Refuse(link, CloseReason.Unreadable, "the relay cannot load the model of the run");
+    }
+
+    private bool TryBeginLoad()
+    {
+        lock (_lock)
+        {
+            bool mayRetry = _state == ModelState.Unreadable && Relay.Endpoint.Now >= _retriesAt;
+            if (_state != ModelState.NotLoaded && !mayRetry)
+                return false;
+            _state = ModelState.Loading;
+            return true;
+        }
+    }
+
+    private async ValueTask LoadAsync()
+    {
+        try
+        {
+            await _loadModel(Relay).ConfigureAwait(false);
+            _state = ModelState.Loaded;
+        }
+        catch (Exception e)
+        {
+            // Whatever is wrong with one run's files must not affect the other runs.
+            Log.Sometimes("load", e.Message)?.CannotOpenRun(e.Message);
+            lock (_lock)
+            {
+                _retriesAt = Relay.Endpoint.Now + RetryAfter;
+                _state = ModelState.Unreadable;
+            }
+        }
+    }
+
+    /// <summary>Logs once that a client downloads the relay's model, or that <c>dpwa pull</c> calls the workers for theirs.</summary>
+    private void LogDownload(Link link)
+    {
+        string client = link.Duplex.Identity ?? "";
+        bool isPull = client.StartsWith(RelayHost.PullPrefix, StringComparison.Ordinal);
+        bool downloads = link.Message.Type == MessageType.Fetch || (isPull && link.Message.Type == MessageType.CircuitRequest);
+        if (!downloads)
+            return;
+        string subject = $"{client} {link.Message.Incarnation} {link.Duplex.Source}";
+        Log.Once("download", subject)?.ModelIsDownloaded(isPull ? "'dpwa pull'" : UntrustedText.Printable(client), link.Duplex.Remote);
+    }
+}
