@@ -118,11 +118,15 @@ public class HeartbeatTests
         entry = entry with { Heartbeat = 1L << 53, Steps = 1L << 53, Samples = 1L << 53, OwnSamples = 1L << 53 };
         entry = entry with { BytesSent = 1L << 53, Data = new(uint.MaxValue, uint.MaxValue, new(uint.MaxValue, 1), new(uint.MaxValue, 1)) };
         entry = entry with { Host = new('h', MembershipFormat.MaxHost), TrainingTime = TimeSpan.MaxValue, Resets = int.MaxValue };
+
+        // A field with its default value takes no room, so none may have that.
+        entry = entry with { Incarnation = 1, Stage = RunStage.Left, KnownSaves = SavedResult.MaxSaves };
+        entry = entry with { HasStoppedWaiting = true, IsStalled = true, HoldsModel = true };
         (string text, uint[] saves) = (new('語', 5000), new uint[SavedResult.MaxSaves]);
         byte[] record = MembershipFormat.Encode(
-            new([.. Enumerable.Repeat((entry, 0), MembershipFormat.MaxEntries)], new(entry.Name, text), new(id, entry.Name, text, saves)));
+            new([.. Enumerable.Repeat((entry, 1), MembershipFormat.MaxEntries)], new(entry.Name, text), new(id, entry.Name, text, saves)));
         Assert.NotNull(MembershipFormat.TryDecode(record));
-        Assert.InRange(WireMessage.RunHeaderSize + record.Length, 1, Envelope.MaxContent);
+        Assert.InRange(byte.MaxValue + record.Length, 1, Envelope.MaxContent);
     }
 
     /// <summary>Checks that the worker closes the connection, and trains on. Returns its report, if there is one.</summary>

@@ -60,6 +60,10 @@ internal sealed class HostilePeer(SessionSettings settings, ReadOnlyMemory<byte>
         int at = bytes.IndexOf("DPWA"u8);
         if (at < 0 || said.Count < at + Envelope.Size)
             return null;
+
+        // The worker closes the connection after this frame, so there is nothing to answer.
+        if (CloseFrame.TryRead(bytes[at..]) is not null)
+            return null;
         FuzzTarget.Require(Envelope.TryRead(bytes[at..], out Envelope message) == EnvelopeFault.None, "the worker sent no message");
         int end = at + Envelope.Size + message.ContentWithChecksum;
         if (said.Count < end)
