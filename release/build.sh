@@ -2,13 +2,14 @@
 # Builds what a release consists of, for this system, into artifacts/release. It publishes nothing.
 #
 #   bash release/build.sh                   all parts
-#   bash release/build.sh wheel packages    some of: wheel, sdist, packages, image, site, notes
+#   bash release/build.sh wheel packages    some of: wheel, archive, sdist, packages, image, site, notes
 #
 # The version is that in Directory.Build.props if the commit has its tag, and otherwise one that sorts below it. The wheel needs a C compiler
-# and Python's module build. The image needs Linux, the wheel, and podman or docker. PYTHON names the interpreter, and BASE_IMAGE the base.
+# and Python's module build. The archive has the wheel's command. The image needs Linux, the wheel, and podman or docker. PYTHON names the
+# interpreter, BASE_IMAGE the base, and RELEASE_DIR another folder for the results.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-out=artifacts/release
+out=${RELEASE_DIR:-artifacts/release}
 python=${PYTHON:-python3}
 
 fail() { echo "$*" >&2; exit 2; }
@@ -31,6 +32,12 @@ build_python() {
 }
 
 wheel() { rm -f "$out"/python/*.whl; build_python --wheel; }
+
+archive() {
+  compgen -G "$out/python/*.whl" > /dev/null || fail "The archive needs the wheel. Build it first."
+  rm -rf "$out/archives"
+  "$python" release/archive.py "$out"/python/*.whl "$version" "$out/archives"
+}
 
 sdist() { rm -f "$out"/python/*.tar.gz; build_python --sdist; }
 
@@ -57,9 +64,9 @@ notes() {
   [ -s "$out/notes.md" ] || fail "CHANGELOG.md has no section '## [$heading]'."
 }
 
-[ $# -gt 0 ] || set -- notes wheel sdist packages image site
+[ $# -gt 0 ] || set -- notes wheel archive sdist packages image site
 for part; do
-  case $part in wheel | sdist | packages | image | site | notes) ;; *) fail "There is no part '$part'. See the top of $0." ;; esac
+  case $part in wheel | archive | sdist | packages | image | site | notes) ;; *) fail "There is no part '$part'. See the top of $0." ;; esac
 done
 mkdir -p "$out"
 for part; do

@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
-# Trains with what release/build.sh has built, as a new user would: two workers, in an empty folder.
+# Tries what release/build.sh has built, as a new user would, in an empty folder.
 #
 #   bash release/check.sh wheel       installs the wheel, and runs the program of docs/tutorials/quickstart-pytorch.md without .NET on the PATH.
 #                                     PYTHON must have PyTorch and pip.
+#   bash release/check.sh archive     unpacks the archive, and runs a relay and its clients with neither Python nor .NET on the PATH
 #   bash release/check.sh packages    builds the program of docs/tutorials/quickstart-dotnet.md in a new project, from the packages
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
-out=$root/artifacts/release
+out=${RELEASE_DIR:-$root/artifacts/release}
 work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
+relay=
+trap '[ -z "$relay" ] || { kill "$relay"; wait; }; rm -rf "$work"' EXIT
 mkdir "$work/project"
 cd "$work/project"
 
@@ -22,6 +24,24 @@ wheel() {
   # The final model must contain the work of both workers, and both must report the same accuracy of at least 90 %.
   [ "$(grep -cE ' w[12] .* steps .* in the final model' train.log)" = 2 ]
   [ "$(grep -oE 'Test accuracy: 9[0-9.]+' train.log | uniq -c | awk '{ print $1 }')" = 2 ]
+}
+
+archive() {
+  case $(echo "$out"/archives/*) in
+    *.zip) unzip -q "$out"/archives/*.zip ;;
+    *) tar -xzf "$out"/archives/*.tar.gz ;;
+  esac
+  mv dpwa-* unpacked
+  test -s unpacked/LICENSE.txt
+  local dpwa=(env -u DOTNET_ROOT PATH="$PWD/unpacked/bin" XDG_DATA_HOME="$PWD/data" dpwa) port=$((20000 + RANDOM % 10000))
+  "${dpwa[@]}" token --workers 2 "127.0.0.1:$port" > token.txt
+  "${dpwa[@]}" relay token.txt --keep runs > relay.log 2>&1 &
+  relay=$!
+  until grep -q listens relay.log; do kill -0 "$relay" || { cat relay.log; exit 1; }; sleep 0.2; done
+
+  # Both commands fail, because no worker has joined. They can only know that from the relay.
+  { "${dpwa[@]}" status token.txt 2>&1 || true; } | grep 'No worker .* is running'
+  { "${dpwa[@]}" pull token.txt model.safetensors 2>&1 || true; } | grep 'Check --run'
 }
 
 packages() {
@@ -41,7 +61,7 @@ packages() {
 }
 
 case ${1-} in
-  wheel | packages) "$1" ;;
-  *) echo "Name what to check: wheel or packages." >&2; exit 2 ;;
+  wheel | archive | packages) "$1" ;;
+  *) echo "Name what to check: wheel, archive or packages." >&2; exit 2 ;;
 esac
-echo "Two workers have trained and saved a model with the $1."
+echo "The check of the $1 has passed."

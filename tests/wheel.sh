@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the Python package's wheel from its source distribution, and tests it as users install it: its command without .NET, its
-# adapters with Debian's older PyTorch, the examples and the self-test. Compiling takes about three minutes.
+# adapters with Debian's older PyTorch, the examples, the self-test, and the archive made from it. Compiling takes about three minutes.
 #
 #   bash tests/wheel.sh
 #   bash tests/wheel.sh --arm64       compiles for arm64 instead, and runs the C program in an emulator
@@ -22,8 +22,10 @@ fi
 
 python=/usr/bin/python3
 "$python" -c 'import torch' 2> /dev/null || bash tests/install.sh python3-torch
-"$present" -m build --no-isolation --outdir "$work" python
-"$present" -m pip install --no-index --no-cache-dir --no-compile --target "$work/site" "$work"/*.whl
+"$present" -m build --no-isolation --outdir "$work/python" python
+RELEASE_DIR=$work PYTHON=$present bash release/build.sh archive
+RELEASE_DIR=$work timeout 120 bash release/check.sh archive
+"$present" -m pip install --no-index --no-cache-dir --no-compile --target "$work/site" "$work"/python/*.whl
 timeout 300 "$python" python/tests/wheel_only.py "$work/site"
 export PYTHONPATH=$work/site OMP_NUM_THREADS=1
 

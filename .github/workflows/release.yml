@@ -33,8 +33,13 @@ jobs:
         with:
           python-version: "3.12"
       - run: python -m pip install build torch
-      - run: bash release/build.sh wheel
+      - run: bash release/build.sh wheel archive
       - run: bash release/check.sh wheel
+      - run: bash release/check.sh archive
+      - uses: actions/upload-artifact@v4
+        with:
+          name: archive-${{ matrix.os }}
+          path: artifacts/release/archives
       - uses: actions/upload-artifact@v4
         with:
           name: wheel-${{ matrix.os }}
@@ -84,10 +89,15 @@ jobs:
           pattern: wheel-*
           merge-multiple: true
           path: python
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: archive-*
+          merge-multiple: true
+          path: archives
       - uses: actions/setup-dotnet@v4
         with:
           dotnet-version: 10.0.x
-      - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --notes-file notes.md python/* nuget/* image.tar
+      - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --notes-file notes.md python/* archives/* nuget/* image.tar
         env:
           GH_TOKEN: ${{ github.token }}
       - uses: pypa/gh-action-pypi-publish@release/v1

@@ -14,7 +14,8 @@ try
 }
 catch (Exception e) when (e is DllNotFoundException or BadImageFormatException or EntryPointNotFoundException)
 {
-    Console.Error.WriteLine($"Cannot load the dpwa command. Reinstall the package with pip.\n{e.Message.TrimEnd()}");
+    Console.Error.WriteLine($"Cannot load the dpwa command from {path}. Reinstall the package with pip, or unpack the whole "
+        + $"archive. To put the command on the PATH, link to it instead of copying it.\n{e.Message.TrimEnd()}");
     Environment.ExitCode = 2;
     return;
 }
