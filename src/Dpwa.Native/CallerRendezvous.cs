@@ -30,7 +30,7 @@ internal sealed class CallerRendezvous : IDisposable
     /// <summary>Returns the current rendezvous if it has the same arguments and is still valid, or else replaces it.</summary>
     public static CallerRendezvous For(RankWish wish, TimeSpan wait)
     {
-        if (Current?._wish != wish || Current.Rank is { Lost.IsCompleted: true })
+        if (Current?._wish != wish || Current.Rank is { Lost.IsCompleted: true } or { Stopped.IsCompleted: true })
             Current?.Dispose();
         return Current ??= new(wish, wait);
     }

@@ -88,6 +88,7 @@ public sealed class DpwaCutOffException : DpwaException
 
 /// <summary>
 /// The exception that is thrown when a process gets no rank in the run of a token: the run is unreachable, is full or has ended.
+/// A step throws it if another machine has taken over the rank, or <c>dpwa stop --all</c> has stopped the process.
 /// </summary>
 public sealed class DpwaJoinException : DpwaException
 {
@@ -96,4 +97,7 @@ public sealed class DpwaJoinException : DpwaException
 
     /// <summary>true if the run is complete or was stopped, so that there is nothing to do; otherwise, false.</summary>
     public bool HasRunEnded { get; }
+
+    internal static DpwaJoinException StoppedBy(string user) => new(
+        $"{user} has stopped all machines with 'dpwa stop --all'. To continue the run, start the same command again.", hasRunEnded: true);
 }

@@ -35,7 +35,7 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
     {
         _joined = joined;
         _say = say;
-        _rank = new() { Lost = joined.Lost, Report = Record };
+        _rank = new() { Lost = joined.Lost, Stopped = joined.Stopped, Report = Record };
         string name = $"{joined.Options.Scope}-{joined.Names[0]}.yaml";
         _runFile = PublishedConfig.TryWrite(Path.Combine(WorkingDirectory.OrEmpty, PublishedConfig.Folder, name), joined.Options);
         Task watch = joined.WatchAsync(() => _rank.RelayHasModel = true, _released.Token);
@@ -134,6 +134,8 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
             show?.Invoke(request.Token.Encode());
             await joined.MeetAsync(say, ct).ConfigureAwait(false);
             ct.ThrowIfCancellationRequested();
+            if (joined.Stopped.IsCompleted)
+                throw DpwaJoinException.StoppedBy(await joined.Stopped.ConfigureAwait(false));
             return new(joined, say);
         }
         catch

@@ -6,6 +6,9 @@ internal sealed class HeldRank
     /// <summary>Completes when another machine has taken over the rank.</summary>
     public required Task Lost { get; init; }
 
+    /// <summary>Completes when <c>dpwa stop --all</c> has ordered this process to stop. The result is the user who has run it.</summary>
+    public required Task<string> Stopped { get; init; }
+
     /// <summary>Whether the relay keeps a model of the run.</summary>
     public bool RelayHasModel { get; set; }
 

@@ -4,8 +4,6 @@ using System.Text.Json.Nodes;
 using Dpwa.Cli.Dashboard;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
-using Dpwa.Configuration;
-using Dpwa.Hosting;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
@@ -16,7 +14,7 @@ namespace Dpwa.Cli.Commands;
 /// </remarks>
 internal sealed class DashboardCommand : DpwaCommand
 {
-    private readonly Option<string> _path = RunningConfig();
+    private readonly WatchTarget _target = new();
     private readonly Option<string> _listen = Value(
         "--listen", "ADDRESS",
         "IP address to listen on, or 0.0.0.0 for all interfaces. Unless it is a loopback address, the page requires an access token.",
@@ -36,6 +34,7 @@ internal sealed class DashboardCommand : DpwaCommand
             "dashboard",
             "Monitor the workers in a browser and record the run history.",
             "dpwa dashboard",
+            "dpwa dashboard token.txt --run lora-r16",
             "dpwa dashboard --config cluster.yaml --listen 0.0.0.0 --name gpu1.example")
     {
         _names.Validators.Add(result =>
@@ -44,24 +43,22 @@ internal sealed class DashboardCommand : DpwaCommand
             foreach (string name in names.Where(name => Uri.CheckHostName(name) is UriHostNameType.Unknown))
                 result.AddError($"--name must be a host name such as gpu1.example, not '{name}'.");
         });
-        AddOptions(_path, _listen, _port, _names, _data, _interval, _json);
+        _target.AddTo(this);
+        AddOptions(_listen, _port, _names, _data, _interval, _json);
     }
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        string path = arguments.GetRequiredValue(_path);
-        string? folder = arguments.GetResult(_path) is { Implicit: false } ? Path.GetDirectoryName(path) : null;
-        string data = arguments.GetValue(_data) ?? Path.Combine(folder ?? "", ".dpwa", "runs.db");
-        DpwaOptions options = await RunningCluster.LoadAsync(path, ct);
         var interval = TimeSpan.FromSeconds(arguments.GetValue(_interval));
         // With this timeout, a worker that stops answering is noticed within two updates.
-        var timeout = TimeSpan.FromSeconds(Math.Clamp(interval.TotalSeconds, 0.5, 2));
-        using ClusterWatch watch = Operator.Of(options, timeout).Watch();
+        using WatchedRun run = await _target.OpenAsync(arguments, timeout: null, Math.Clamp(interval.TotalSeconds, 0.5, 2), ct);
+        string? folder = arguments.GetResult(_target.Config) is { Implicit: false } ? Path.GetDirectoryName(run.Config) : null;
+        string data = arguments.GetValue(_data) ?? Path.Combine(folder ?? "", ".dpwa", "runs.db");
         using var quit = new Quit(readsKeys: false, ct);
         var settings = new DashboardOptions
         {
-            Title = path,
-            Workers = [.. WorkerNames.AllWorkers(options).Select(worker => worker.Name)],
+            Title = run.Title,
+            Workers = [.. run.Workers.Select(worker => worker.Name)],
             Data = data,
             Listen = Address(arguments.GetRequiredValue(_listen)),
             Port = arguments.GetValue(_port),
@@ -75,11 +72,11 @@ internal sealed class DashboardCommand : DpwaCommand
         }
         else
         {
-            Console.Out.WriteLine($"The dashboard for {path} is running at {server.Address}");
+            Console.Out.WriteLine($"The dashboard for {run.Title} is running at {server.Address}");
             Console.Out.WriteLine($"Runs are stored in {data}. Press Ctrl-C to stop the dashboard; the workers keep running.");
         }
 
-        await server.WatchAsync(watch.WatchAsync(interval, quit.Token), quit.Token);
+        await server.WatchAsync(run.Watch.WatchAsync(interval, quit.Token), quit.Token);
         return ExitCode.Ok;
     }
 

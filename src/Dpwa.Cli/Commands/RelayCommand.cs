@@ -116,7 +116,7 @@ internal sealed class RelayCommand : DpwaCommand
     {
         try
         {
-            network.Listen(new WorkerAddress(Relay.Name, OwnAddress.AllAddresses, port), host.Endpoint.Connections.AcceptedAsync);
+            network.Listen(new WorkerAddress(Relay.Name, OwnAddress.AllAddresses, port), host.AcceptedAsync);
         }
         catch (DpwaBindException e)
         {

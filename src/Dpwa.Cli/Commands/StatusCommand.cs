@@ -1,9 +1,9 @@
 using System.CommandLine;
 using Dpwa.Cli.Check;
 using Dpwa.Cli.Output;
+using Dpwa.Cli.Remote;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
-using Dpwa.Hosting;
 using Spectre.Console;
 using static Dpwa.Cli.CommonOptions;
 
@@ -13,9 +13,13 @@ namespace Dpwa.Cli.Commands;
 internal sealed class StatusCommand : DpwaCommand
 {
     private const int BarLength = 40;
+    private const double DefaultTimeoutSeconds = 2;
 
-    private readonly Option<string> _path = RunningConfig();
-    private readonly Option<double> _timeout = AnswerTimeout();
+    private readonly WatchTarget _target = new();
+    private readonly Option<double?> _timeout = Value<double?>(
+        "--timeout", "SECONDS",
+        $"Time to wait for each worker's response. [default: {DefaultTimeoutSeconds}, or {RemoteRun.DefaultTimeoutSeconds} with a token]")
+        .AtLeast(0.001).AtMostADay();
     private readonly Option<bool> _json = JsonOption();
 
     public StatusCommand()
@@ -23,27 +27,36 @@ internal sealed class StatusCommand : DpwaCommand
             "status",
             "Show the current state of each worker.",
             "dpwa status",
+            "dpwa status token.txt --run lora-r16",
             "dpwa status --config cluster.yaml --json")
     {
-        AddOptions(_path, _timeout, _json);
+        _target.AddTo(this);
+        AddOptions(_timeout, _json);
     }
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        string path = arguments.GetRequiredValue(_path);
-        DpwaOptions options = await RunningCluster.LoadAsync(path, ct);
-        using ClusterWatch watch = Operator.Of(options, TimeSpan.FromSeconds(arguments.GetValue(_timeout))).Watch();
-        ClusterView view = await watch.AskAsync(ct);
-        if (arguments.GetValue(_json)) Json.Print(ViewJson.Of(view, path));
-        else Print(view, IsStarting(view, path));
-        return view.Workers.All(worker => worker.State is WatchState.Running or WatchState.Left) ? ExitCode.Ok : ExitCode.Failed;
+        using WatchedRun run = await _target.OpenAsync(arguments, arguments.GetValue(_timeout), DefaultTimeoutSeconds, ct);
+        ClusterView view = await run.Watch.AskAsync(ct);
+        if (arguments.GetValue(_json)) Json.Print(ViewJson.Of(view, run.Config));
+        else Print(view, IsStarting(view, run.Config));
+
+        WorkerView[] expected = [.. view.Workers.Where(worker => !worker.IsVacant)];
+        bool isWell = expected is not [] && expected.All(worker => worker.State is WatchState.Running or WatchState.Left);
+        return isWell ? ExitCode.Ok : ExitCode.Failed;
     }
 
     /// <summary>Prints a table of the workers, their problems and decisions, the progress, and a summary of the cluster.</summary>
     internal static void Print(ClusterView view, bool isStarting = false)
     {
         IAnsiConsole console = Screen.Create();
-        console.Write(WorkerTable.Build(view, [.. Enumerable.Range(0, view.Workers.Count)], console.Profile.Width));
+        if (view.Absence is { } absence)
+        {
+            console.WriteLine(absence);
+            return;
+        }
+
+        console.Write(WorkerTable.Build(view, view.Rows, console.Profile.Width));
         foreach ((string name, bool isBad, string text) in Remarks(view))
             console.MarkupLineInterpolated($"[{(isBad ? "red" : "yellow")}]{name}:[/] {text}");
         foreach (Finding duplicate in Diagnosis.DuplicateNames(view))
@@ -56,10 +69,11 @@ internal sealed class StatusCommand : DpwaCommand
             isStarting ? "The workers are starting or exiting: 'dpwa run' is active, but no worker is listening." : Summary(view));
     }
 
-    /// <summary>Returns true if <c>dpwa run</c> is active here with this configuration, and none of its workers is listening.</summary>
-    private static bool IsStarting(ClusterView view, string config)
+    /// <summary>Returns true if <c>dpwa run</c> is active for this run, and none of its workers is listening.</summary>
+    private static bool IsStarting(ClusterView view, string? config)
     {
         if (view.Running.Any()) return false;
+        if (config is null) return view.Workers.All(IsNotListening);
         WorkerView[] own = [.. view.Workers.Where(worker => RunningCluster.IsHere(worker.Endpoint))];
         IReadOnlyList<WorkerView> expected = own.Length > 0 ? own : view.Workers;
         if (!expected.All(IsNotListening)) return false;
@@ -98,7 +112,7 @@ internal sealed class StatusCommand : DpwaCommand
     private static string? WhyNoResponse(WorkerView worker, ClusterView view)
     {
         if (worker is not { State: not WatchState.Left, Failure: { } failure }) return null;
-        if (worker.IsAbsent && !view.Running.Any()) return null;
+        if (worker.IsVacant || (worker.IsAbsent && !view.Running.Any())) return null;
 
         // The remark is printed after the worker's name, so it should not repeat that.
         string prefix = $"{worker.Endpoint.Name} at ";

@@ -1,7 +1,7 @@
 using System.CommandLine;
 using Dpwa.Cli.Output;
+using Dpwa.Cli.Remote;
 using Dpwa.Cli.Watch;
-using Dpwa.Hosting;
 using Microsoft.Win32.SafeHandles;
 using static Dpwa.Cli.CommonOptions;
 
@@ -14,14 +14,15 @@ namespace Dpwa.Cli.Commands;
 /// </remarks>
 internal sealed class TopCommand : DpwaCommand
 {
-    private readonly Option<string> _path = RunningConfig();
+    private readonly WatchTarget _target = new();
     private readonly Option<double> _interval =
         Value("--interval", "SECONDS", "Time between updates.", 1.0).AtLeast(0.1).AtMostADay();
     private readonly Option<int> _rounds = Value<int>("--rounds", "N", "Exit after N updates. [default: run until interrupted]").AtLeast(0);
     // With the default, a worker that stops answering delays one update at most.
     private readonly Option<double?> _timeout = Value<double?>(
         "--timeout", "SECONDS",
-        "Time to wait for each worker's response. [default: --interval, clamped to 0.5-2]").AtLeast(0.001).AtMostADay();
+        $"Time to wait for each worker's response. [default: --interval, clamped to 0.5-2; {RemoteRun.DefaultTimeoutSeconds} with a token]")
+        .AtLeast(0.001).AtMostADay();
     private readonly Option<bool> _json = JsonOption("Print one JSON object per update.");
 
     public TopCommand()
@@ -29,32 +30,31 @@ internal sealed class TopCommand : DpwaCommand
             "top",
             "Monitor the workers live in the terminal (press q to quit).",
             "dpwa top",
+            "dpwa top token.txt --run lora-r16",
             "dpwa top --config cluster.yaml --interval 0.5",
             "dpwa top --rounds 60 --json > minute.jsonl")
     {
-        AddOptions(_path, _interval, _rounds, _timeout, _json);
+        _target.AddTo(this);
+        AddOptions(_interval, _rounds, _timeout, _json);
     }
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        string path = arguments.GetRequiredValue(_path);
-        DpwaOptions options = await RunningCluster.LoadAsync(path, ct);
         int rounds = arguments.GetValue(_rounds);
         bool isJson = arguments.GetValue(_json);
         bool isTerminal = !isJson && !Console.IsOutputRedirected && Environment.GetEnvironmentVariable("TERM") is not "dumb";
         double interval = arguments.GetValue(_interval);
-        var timeout = TimeSpan.FromSeconds(arguments.GetValue(_timeout) ?? Math.Clamp(interval, 0.5, 2));
+        using WatchedRun run = await _target.OpenAsync(arguments, arguments.GetValue(_timeout), Math.Clamp(interval, 0.5, 2), ct);
         if (!isTerminal) ReportClosedPipes();
-        using ClusterWatch watch = Operator.Of(options, timeout).Watch();
         using var quit = new Quit(readsKeys: isTerminal && !Console.IsInputRedirected, ct);
-        using TopScreen? screen = isTerminal ? new TopScreen(path) : null;
+        using TopScreen? screen = isTerminal ? new TopScreen(run.Title) : null;
         try
         {
             var events = new ClusterEvents();
-            await foreach (ClusterView view in watch.WatchAsync(TimeSpan.FromSeconds(interval), quit.Token))
+            await foreach (ClusterView view in run.Watch.WatchAsync(TimeSpan.FromSeconds(interval), quit.Token))
             {
                 IReadOnlyList<ClusterEvent> news = events.Next(view);
-                if (isJson) Json.PrintLine(ViewJson.Of(view, path, news));
+                if (isJson) Json.PrintLine(ViewJson.Of(view, run.Config, news));
                 else if (screen is null) PrintLines(view, news);
                 else screen.Show(view, news);
 

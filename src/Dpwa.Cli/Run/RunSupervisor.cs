@@ -57,6 +57,9 @@ internal sealed class RunSupervisor(
         if (joined is not null) await ReportEndAsync(joined, results, group, signals);
         if (results.All(result => result.IsSuccess)) return ExitCode.Ok;
 
+        // SkyPilot, systemd and Kubernetes restart a command that fails, which would undo 'dpwa stop --all'.
+        if (joined is { Stopped.IsCompleted: true }) return ExitCode.Ok;
+
         // A run that was stopped has not done its work: a shell loop must end, and Kubernetes must replace the pod.
         return signals.ExitCode ?? ExitCode.Failed;
     }
@@ -103,10 +106,11 @@ internal sealed class RunSupervisor(
 
     private async Task<IReadOnlyList<WorkerResult>> RunWorkersAsync(WorkerGroup group, RunPlan plan)
     {
-        if (joined is not null) await joined.MeetAsync(text => group.Raise(Notice.Waiting(text)), group.Stopping);
-        using IDisposable housekeeping = Housekeeping.Start();
         using var ended = new CancellationTokenSource();
         List<Task> watchers = [];
+        if (joined is not null) watchers.Add(StopOnOrderAsync(joined, group, ended.Token));
+        if (joined is not null) await joined.MeetAsync(text => group.Raise(Notice.Waiting(text)), group.Stopping);
+        using IDisposable housekeeping = Housekeeping.Start();
         if (joined is not null) watchers.Add(joined.WatchAsync(() => MarkKeptModel(joined, group), ended.Token));
         if (!options.PrintsJson) watchers.Add(ProgressWatch.RunAsync(plan, what => group.Raise(what), ended.Token));
 
@@ -128,6 +132,14 @@ internal sealed class RunSupervisor(
         }
     }
 
+    private static async Task StopOnOrderAsync(JoinedRun run, WorkerGroup group, CancellationToken ended)
+    {
+        await Task.WhenAny(run.Stopped, Task.Delay(Timeout.InfiniteTimeSpan, ended));
+        if (ended.IsCancellationRequested) return;
+        group.Raise(new Notice("stopOrdered", $"{await run.Stopped} is stopping all machines of the run."));
+        group.Stop();
+    }
+
     private static async Task StopIfRankIsLostAsync(JoinedRun run, WorkerGroup group, Task running)
     {
         Task first = await Task.WhenAny(running, run.Lost);
@@ -142,11 +154,13 @@ internal sealed class RunSupervisor(
         if (results.All(result => result.IsSuccess && !result.IsRunUnfinished)) run.Finish();
         if (results.Max(result => result.RunEnd) is { } end)
             await run.ReportEndAsync(end, text => Show(Notice.Waiting(text)), group.Stopping);
+        else if (run.Stopped.IsCompleted)
+            Show(new Notice("stoppedByUser", DpwaJoinException.StoppedBy(await run.Stopped).Message));
         else if (run.RelayHasModel && signals.ExitCode is not null)
             Show(Notice.Waiting("Run the same command to continue from a live worker, or from the relay's copy, which may be older."));
 
         // SIGTERM alone may be a preemption, after which a replacement must be admitted even if its data differ.
-        bool isStoppedByUser = group.StopSignal == Libc.SigInt || directory.Record.HasStopCommand;
+        bool isStoppedByUser = group.StopSignal == Libc.SigInt || directory.Record.HasStopCommand || run.Stopped.IsCompleted;
         if (isStoppedByUser) await run.ReportUserStopAsync();
     }
 }

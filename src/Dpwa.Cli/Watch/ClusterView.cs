@@ -9,6 +9,12 @@ internal sealed record ClusterView(DateTimeOffset At, IReadOnlyList<WorkerView> 
     /// <summary>The workers that answered in this update.</summary>
     public IEnumerable<WorkerView> Running => Workers.Where(worker => worker.State is WatchState.Running);
 
+    /// <summary>The text that replaces the table if all ranks of a token are free; otherwise, null.</summary>
+    public string? Absence { get; init; }
+
+    /// <summary>The indexes of the workers that a table lists.</summary>
+    public int[] Rows => [.. Enumerable.Range(0, Workers.Count).Where(index => !Workers[index].IsVacant)];
+
     /// <summary>The state of the cluster in words, such as <c>2 of 3 workers running</c>.</summary>
     public string Headline
     {

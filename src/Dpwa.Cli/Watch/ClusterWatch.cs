@@ -1,5 +1,8 @@
 using System.Runtime.CompilerServices;
+using Dpwa.Cli.Output;
+using Dpwa.Cli.Remote;
 using Dpwa.Hosting;
+using Dpwa.Ranks;
 
 namespace Dpwa.Cli.Watch;
 
@@ -33,9 +36,13 @@ internal sealed class ClusterWatch : IDisposable
     /// <summary>Returns a query that lets one worker fetch the status of another; null if the workers do not do that.</summary>
     public Func<WorkerAddress, WorkerAddress, IWorkerQuery>? QueryThrough { get; init; }
 
+    /// <summary>Lists the machines of the run if it is watched with a token; otherwise, null.</summary>
+    public RemoteRun? Remote { get; init; }
+
     /// <summary>Queries all workers once, and returns when each has answered or timed out.</summary>
     public async Task<ClusterView> AskAsync(CancellationToken ct = default)
     {
+        if (Remote is not null) await Remote.UpdateAsync(RosterRequest.OnlyAsks, ct);
         WorkerView[] views = await Task.WhenAll(_workers.Select(worker => worker.AskAsync(WithSketches, _timeout, ct)));
         WorkerView[] reached = [.. views.Where(view => view is { State: WatchState.Running, Through: null })];
         views = await Task.WhenAll(_workers.Zip(views, (worker, view) => AskThroughPeersAsync(worker, view, reached, ct)));
@@ -43,7 +50,11 @@ internal sealed class ClusterWatch : IDisposable
         ILookup<string, PeerStatus> opinions = ClusterView.OpinionsOf(views);
         DateTimeOffset now = _time.GetUtcNow();
         for (int i = 0; i < views.Length; i++) views[i] = ApplyOpinions(_workers[i], views[i], opinions[views[i].Endpoint.Name]);
-        return new ClusterView(now, views);
+        if (Remote is null) return new ClusterView(now, views);
+
+        views = [.. views.Select(view => ApplyRoster(view, Remote.MachineOf(view.Endpoint.Name)))];
+        string absence = $"No worker of {Remote.Name} is running.\n{Remote.AdviceWithoutMachines()}";
+        return new ClusterView(now, views) { Absence = views.All(view => view.IsVacant) ? absence : null };
     }
 
     /// <summary>Queries all workers now and then once per interval. An update that takes longer delays the next one.</summary>
@@ -58,6 +69,24 @@ internal sealed class ClusterWatch : IDisposable
     public void Dispose()
     {
         foreach (WatchedWorker worker in _workers) worker.Dispose();
+        Remote?.Dispose();
+    }
+
+    /// <summary>Adds the machine of a worker. If the worker has not answered, the state of its machine may tell why.</summary>
+    private static WorkerView ApplyRoster(WorkerView view, RosterEntry? machine)
+    {
+        if (machine is null) return view with { IsVacant = view.State is WatchState.Waiting };
+        view = view with { Machine = machine.Machine.Host };
+        if (view is not { State: WatchState.Waiting or WatchState.NotAnswering, Failure: { } failure }) return view;
+        if (machine.Silence >= Admission.LeaseTime)
+        {
+            string text = $"its machine has been silent for {Numbers.Duration(machine.Silence)}";
+            return view with { IsAbsent = false, Failure = new Failure(FailureKind.TimedOut, text) };
+        }
+
+        if (view.State is WatchState.Waiting && failure.Kind == FailureKind.NoRoute)
+            return view with { Failure = failure with { Text = "its machine has joined, but the worker may still be starting" } };
+        return view with { IsAbsent = false };
     }
 
     /// <summary>Adds what a worker's peers report about it: whether it has left, and its mean score.</summary>
@@ -75,6 +104,10 @@ internal sealed class ClusterWatch : IDisposable
     {
         const int maxPeers = 3;
         if (QueryThrough is null || view.State is WatchState.Running) return view;
+
+        // A free rank has no worker, and peers would only repeat the timeout of one that has a route.
+        bool lacksRoute = view.Failure?.Kind == FailureKind.NoRoute;
+        if (Remote is not null && (!lacksRoute || Remote.MachineOf(view.Endpoint.Name) is null)) return view;
         foreach (WorkerView peer in reached.OrderByDescending(IsInTouch).Take(maxPeers))
         {
             if (await worker.TryRouteAsync(peer.Endpoint.Name, () => QueryThrough(peer.Endpoint, view.Endpoint), _timeout, ct))

@@ -1,3 +1,4 @@
+using Dpwa.Cli.Remote;
 using Dpwa.Configuration;
 using Dpwa.Hosting;
 
@@ -13,5 +14,13 @@ internal static class OperatorWatch
         {
             WithSketches = withSketches,
             QueryThrough = workers is null && me.Options.Discovery?.Gossip is not null ? me.Query : null,
+        };
+
+    /// <summary>Creates a watch for the run of a token. It owns the run.</summary>
+    public static ClusterWatch Watch(this RemoteRun run) =>
+        new(WorkerNames.AllWorkers(run.Options), worker => run.Query(worker), run.Options.Timeout, run.Options.TimeProvider)
+        {
+            Remote = run,
+            QueryThrough = run.Query,
         };
 }

@@ -48,13 +48,13 @@ internal sealed class TopScreen : IDisposable
     /// <summary>The number of recent events that are remembered.</summary>
     private const int EventsKept = 200;
 
-    private readonly string _config;
+    private readonly string _title;
     private readonly History _history = new();
     private readonly List<ClusterEvent> _events = [];
 
-    public TopScreen(string config)
+    public TopScreen(string title)
     {
-        _config = config;
+        _title = title;
         Console.Out.Write(EnterScreen);
     }
 
@@ -102,6 +102,8 @@ internal sealed class TopScreen : IDisposable
     /// <summary>Builds the lines that fill a terminal of this size.</summary>
     private Rows Build(ClusterView view, int width, int height)
     {
+        if (view.Absence is { } absence) return new Rows(Title(view, width), Text.Empty, new Text(absence));
+
         // Decisions get a quarter of the screen at most. The important ones come first.
         IRenderable[] decisions = [.. DecisionLines.Short(ClusterDecision.Of(view), width).Take(height / 4)];
         if (decisions.Length > 0) decisions = [Text.Empty, .. decisions];
@@ -109,7 +111,7 @@ internal sealed class TopScreen : IDisposable
 
         int freeLines = height - HeadLines - progress.Length - TableHead - decisions.Length - 2;
         int[] rows = ChooseWorkers(view, freeLines - MinEvents);
-        int hidden = view.Workers.Count - rows.Length;
+        int hidden = view.Rows.Length - rows.Length;
         List<IRenderable> lines =
         [
             Title(view, width),
@@ -139,22 +141,22 @@ internal sealed class TopScreen : IDisposable
     /// <summary>Returns the indexes of all workers, or of as many as fit, starting with those that are not running.</summary>
     private static int[] ChooseWorkers(ClusterView view, int most)
     {
-        IEnumerable<int> all = Enumerable.Range(0, view.Workers.Count);
-        if (view.Workers.Count <= most) return [.. all];
+        int[] all = view.Rows;
+        if (all.Length <= most) return all;
         return [.. all.OrderBy(i => view.Workers[i].State is WatchState.Running).Take(Math.Max(1, most)).Order()];
     }
 
     private static string HeadlineColour(ClusterView view)
     {
         if (view.Workers.Any(worker => worker.State is WatchState.NotAnswering)) return "red";
-        if (view.Workers.All(worker => worker.State is WatchState.Running)) return "green";
+        if (view.Running.Any() && view.Running.Count() == view.Rows.Length) return "green";
         return "default";
     }
 
     private IRenderable Title(ClusterView view, int width)
     {
         string colour = HeadlineColour(view);
-        var title = new Markup($"[bold]dpwa top[/]  {Markup.Escape(_config)}  [{colour}]{view.Headline}[/]");
+        var title = new Markup($"[bold]dpwa top[/]  {Markup.Escape(_title)}  [{colour}]{view.Headline}[/]");
         var hint = new Markup($"[dim]{Time(view.At)}  q to quit[/]");
         if (width < title.Length + 2 + hint.Length) return title;
         var grid = new Grid { Width = width, Expand = true };

@@ -6,7 +6,7 @@ namespace Dpwa.Cli.Watch;
 /// <summary>The JSON output of <c>dpwa status</c> and <c>dpwa top</c>.</summary>
 internal static class ViewJson
 {
-    public static JsonObject Of(ClusterView view, string config, IReadOnlyList<ClusterEvent>? events = null) => new()
+    public static JsonObject Of(ClusterView view, string? config, IReadOnlyList<ClusterEvent>? events = null) => new()
     {
         ["config"] = config,
         ["at"] = view.At,
@@ -28,6 +28,7 @@ internal static class ViewJson
         ["name"] = worker.Endpoint.Name,
         ["host"] = worker.Endpoint.Host,
         ["port"] = worker.Endpoint.Port,
+        ["machine"] = worker.Machine,
         ["state"] = Json.Word(worker.State),
         ["phase"] = worker.State is WatchState.Running ? Json.Word(worker.Status?.Phase) : null,
         ["since"] = worker.Since,

@@ -24,6 +24,9 @@ internal static class WorkerTable
     /// <summary>The maximum width of a curve, in characters.</summary>
     private const int LongestCurve = 40;
 
+    /// <summary>The maximum width of a host name. Those of clouds can fill half a screen.</summary>
+    private const int LongestHost = 20;
+
     private static readonly Style Good = new(Color.Green);
     private static readonly Style Bad = new(Color.Red);
     private static readonly Style CurveStyle = new(Color.Aqua);
@@ -34,6 +37,10 @@ internal static class WorkerTable
     [
         new("worker", Priority: 0, worker => worker.Endpoint.Name, IsLeft: true),
         new("state", Priority: 1, worker => worker.Condition, IsLeft: true),
+        new("machine", Priority: 6, worker => Screen.Truncate(worker.Machine ?? Numbers.Unknown, LongestHost), IsLeft: true)
+        {
+            IsOptional = true,
+        },
         new("step", Priority: 2, worker => Numbers.Count(worker.Status?.Step)),
         new("clock", Priority: 9, worker => worker.Status?.Clock.ToString("#,0.0") ?? Numbers.Unknown),
         new("loss", Priority: 3, worker => Numbers.Show(worker.Status?.Loss)) { Curve = worker => worker.Status?.Loss },

@@ -23,6 +23,12 @@ internal sealed record WorkerView(WorkerAddress Endpoint, WatchState State, Date
     /// <summary>The peer that has fetched the status, because this machine cannot reach the worker; otherwise, null.</summary>
     public string? Through { get; init; }
 
+    /// <summary>The host name of the machine that holds the worker's rank. Only a watch with a token knows it.</summary>
+    public string? Machine { get; init; }
+
+    /// <summary>Whether the rank is known to be free. A token states only the maximum number of workers, so that is no fault.</summary>
+    public bool IsVacant { get; init; }
+
     // Why the worker did not answer this query. It is absent if nothing listens at its address.
     public Failure? Failure { get; init; }
     public bool IsAbsent { get; init; }

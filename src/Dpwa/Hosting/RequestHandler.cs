@@ -107,6 +107,7 @@ internal sealed class RequestHandler(
             MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, history.Version.Clock)),
             MessageType.AddressRequest => addresses!.AnswerAsync(link),
             MessageType.RankRequest => _admission!.AnswerAsync(link),
+            MessageType.RosterRequest => _admission!.AnswerRosterAsync(link),
             MessageType.StatusRequest => AnswerStatusAsync(link),
             _ => link.RefuseAsync(RefusalReason.NotReady),
         };
@@ -119,7 +120,7 @@ internal sealed class RequestHandler(
         bool isPeer = endpoint.Peers.Find(link.Peer) is not null;
         if (type is MessageType.Ping or MessageType.GreetingRequest or MessageType.StatusRequest)
             return null;
-        if (type == MessageType.RankRequest)
+        if (type is MessageType.RankRequest or MessageType.RosterRequest)
             return _admission is null ? RefusalReason.Unsupported : null;
         if (link.Peer == Operator && !isPeer)
             return RefusalReason.Unsupported;

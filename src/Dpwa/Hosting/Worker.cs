@@ -421,6 +421,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             throw Rejected(rejection.Peer, rejection.Reason);
         if (Options.HeldRank is { Lost.IsCompleted: true })
             throw new DpwaJoinException($"Another machine has taken over {_self.Name} while this one was unreachable. Join the run again.");
+        if (Options.HeldRank is { Stopped: { IsCompleted: true } stopped })
+            throw DpwaJoinException.StoppedBy(stopped.Result);
     }
 
     private DpwaConfigurationException Rejected(PeerRecord peer, Failure reason)

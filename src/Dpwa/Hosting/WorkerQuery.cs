@@ -47,6 +47,9 @@ internal sealed class WorkerQuery : IWorkerQuery
         _worker = _endpoint.Peers.Record(NameHash.Of(address.Name))!;
     }
 
+    /// <summary>This side of the connection. A caller may change its route before the first request.</summary>
+    public RpcEndpoint Endpoint => _endpoint;
+
     /// <summary>The name of a peer whose status the worker should fetch; null for its own.</summary>
     public string? Subject { get; init; }
 
@@ -105,11 +108,19 @@ internal sealed class WorkerQuery : IWorkerQuery
         static (call, body) => call.ReadBody(body, Schema.RunList.Parser, RunLister.Checked),
         RunLister.MaxBytes, ct);
 
+    /// <summary>Asks whoever listens at the address for the machines of the run.</summary>
+    /// <exception cref="TransportException">No member of the run answers; the failure has the details.</exception>
+    public Task<RosterAnswer> AskAsync(RosterRequest request, CancellationToken ct = default) =>
+        AskAsync(request, RosterAnswer.Read, RosterAnswer.MaxBytes, ct);
+
+    /// <summary>Closes the connection. The next request opens a new one.</summary>
+    public void Disconnect() => _endpoint.Connections.Drop(_worker.Id);
+
     /// <inheritdoc/>
     public void Dispose()
     {
         HangUp();
-        _endpoint.Connections.Drop(_worker.Id);
+        Disconnect();
     }
 
     /// <summary>Aborts the current request without retrying it on another connection.</summary>

@@ -692,6 +692,9 @@ internal static partial class LogMessages
     [LoggerMessage(235, LogLevel.Warning, "This worker differs from {Peer} in {Differences}. The two train one model nevertheless.")]
     public static partial void PeerHasOtherSettings(this ILogger logger, string peer, string differences);
 
+    [LoggerMessage(270, LogLevel.Information, "{User} has ordered {Count} of the run's machines to stop.")]
+    public static partial void StopsMachines(this ILogger logger, string user, int count);
+
     [LoggerMessage(205, LogLevel.Information, "{Text}")]
     public static partial void Rendezvous(this ILogger logger, string text);
 

@@ -1,6 +1,7 @@
 using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Membership;
+using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Relays;
 using Dpwa.Transport;
@@ -26,12 +27,16 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
 
     private readonly Lock _lock = new();
     private readonly RankLeases _leases = new(context.Peers.WorkerCount, LeaseTime, isNew);
+    private readonly Roster _roster = new(context.Peers.WorkerCount);
 
     /// <summary>The worker processes of the job that was suspended last.</summary>
     private ulong[] _suspendedIncarnations = [];
 
     /// <inheritdoc cref="RankAnswer.IsGathering"/>
     public bool IsGathering { get; init; }
+
+    /// <summary>The launch in whose process this side runs; null for a relay or a worker.</summary>
+    public MachineId? Owner { get; set; }
 
     /// <summary>Returns the names of the workers that are known to run, whoever has admitted them.</summary>
     public Func<IEnumerable<string>> Running { get; set; } = static () => [];
@@ -108,6 +113,7 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
         {
             hadEnded = _leases.End is not null;
             answer = _leases.Answer(request, context.Now, context.Time.GetUtcNow(), rank => running.Contains(rank));
+            answer = answer with { StoppedBy = _roster.Record(request, answer, context.Now) };
         }
 
         bool reportsEnd = request.Action is RankAction.Complete or RankAction.Stop;
@@ -120,6 +126,30 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
         bool hasModel = Saved() is { Run: > 0 };
         answer = answer with { HasStarted = answer.HasStarted || hasModel || running.Count > 0, IsGathering = IsGathering };
         return call.AnswerAsync(answer with { HasModel = hasModel });
+    }
+
+    /// <summary>Answers a tool that lists or stops the machines. That changes neither the leases nor the state of the run.</summary>
+    public ValueTask AnswerRosterAsync(ICall call)
+    {
+        var request = RosterRequest.Read(call);
+        int stopped;
+        RosterEntry[] machines;
+        lock (_lock)
+        {
+            stopped = _roster.Stop(request.Stop, request.By);
+            machines = _roster.List(context.Now);
+        }
+
+        if (stopped > 0)
+            context.Log.StopsMachines(request.By, stopped);
+        MachineId? owner = Owner ?? Array.Find(machines, machine => machine.Workers.Contains(context.Name))?.Machine;
+        var answer = new RosterAnswer(context.Name, machines)
+        {
+            Owner = owner?.Launch,
+            HasModel = Saved() is { Run: > 0 },
+            Occupant = Occupant(),
+        };
+        return call.AnswerAsync(new RawMessage(MessageType.Roster), answer.Encode());
     }
 
     /// <summary>Marks the run as suspended, unless a machine only repeats what another of the same job has reported.</summary>

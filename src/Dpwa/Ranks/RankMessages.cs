@@ -62,6 +62,12 @@ internal readonly record struct RankRequest(RankAction Action, int? Rank = null,
 {
     public MessageType Type => MessageType.RankRequest;
 
+    /// <summary>The sender, for the <see cref="Roster"/>; null if it should not be listed.</summary>
+    public MachineId? Machine { get; init; }
+
+    /// <summary>Whether this is the sender's last request, because its workers are gone.</summary>
+    public bool HasExited { get; init; }
+
     /// <summary>Reads the request of a call. Returns null if it is invalid for this number of workers.</summary>
     public static RankRequest? TryRead(ICall call, int workers)
     {
@@ -72,7 +78,14 @@ internal readonly record struct RankRequest(RankAction Action, int? Rank = null,
 
     public void Write(ref WireWriter writer)
     {
-        var fields = new Schema.RankRequest { Action = (Schema.RankAction)Action, Lease = Lease, Run = Run };
+        var fields = new Schema.RankRequest
+        {
+            Action = (Schema.RankAction)Action,
+            Lease = Lease,
+            Run = Run,
+            Machine = Machine?.ToSchema(),
+            HasExited = HasExited,
+        };
         if (Rank is { } rank)
             fields.Rank = rank;
         writer.Message(fields);
@@ -83,7 +96,11 @@ internal readonly record struct RankRequest(RankAction Action, int? Rank = null,
         var action = (RankAction)Untrusted.Known(fields.Action);
         Untrusted.Require(TextRules.Run(fields.Run) is null);
         Untrusted.Require(fields.HasRank || action <= RankAction.Acquire);
-        return new RankRequest(action, fields.HasRank ? Untrusted.Number(fields.Rank) : null, fields.Lease, fields.Run);
+        return new RankRequest(action, fields.HasRank ? Untrusted.Number(fields.Rank) : null, fields.Lease, fields.Run)
+        {
+            Machine = fields.Machine is null ? null : MachineId.From(fields.Machine),
+            HasExited = fields.HasExited,
+        };
     }
 }
 
@@ -110,6 +127,9 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
     /// <summary>With <see cref="RankVerdict.Occupied"/>, the name of the other run.</summary>
     public string Occupant { get; init; } = "";
 
+    /// <summary>The user who has ordered the receiver to stop its workers, or null.</summary>
+    public string? StoppedBy { get; init; }
+
     /// <summary>Whether a relay has sent the answer. It comes from the envelope.</summary>
     public bool IsFromRelay { get; init; }
 
@@ -126,6 +146,7 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
         HasModel = HasModel,
         Occupant = Occupant,
         Held = { Held },
+        StoppedBy = StoppedBy ?? "",
     });
 
     private static RankAnswer From(Schema.RankAnswer fields)
@@ -139,6 +160,7 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
             HasModel = fields.HasModel,
             Occupant = Untrusted.Text(fields.Occupant),
             Held = [.. fields.Held],
+            StoppedBy = fields.StoppedBy is "" ? null : Untrusted.Text(fields.StoppedBy),
         };
     }
 }

@@ -48,6 +48,7 @@ internal class RankServer : IEndpointOwner
     {
         MessageType.GreetingRequest => link.AnswerAsync(new Greeting(Endpoint.Name)),
         MessageType.RankRequest => Admission.AnswerAsync(link),
+        MessageType.RosterRequest => Admission.AnswerRosterAsync(link),
         _ => link.RefuseAsync(RefusalReason.NotReady),
     };
 }

@@ -1,22 +1,13 @@
 using Dpwa.Ranks;
 using Dpwa.Ranks.Client;
-using Dpwa.Relays;
 using Dpwa.Relays.Service;
-using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Shared;
 
 namespace Dpwa.Cli.Tests.Join;
 
 /// <summary>Tests in virtual time how three machines get, keep and lose the two ranks of a run.</summary>
-public sealed class RankTests : IDisposable
+public sealed class RankTests : VirtualRunTest, IDisposable
 {
-    private const int Server = 0;
-
-    private static readonly DpwaOptions Options = new() { Cluster = "training", Discovery = new() { Gossip = 2 } };
-    private static readonly WorkerAddress[] Addresses = [.. Enumerable.Range(0, 4).Select(i => new WorkerAddress($"m{i}", "host", 1 + i))];
-    private static readonly TimeSpan AWhile = 3 * Admission.LeaseTime;
-
-    private readonly VirtualCluster _cluster = new(new() { Workers = Addresses }, seed: 1);
     private readonly VirtualMachine _first, _second, _third;
     private readonly TemporaryFolder _folder = new();
 
@@ -28,7 +19,7 @@ public sealed class RankTests : IDisposable
     public void A_machine_that_starts_before_its_relay_says_so_once_and_joins_later()
     {
         Task<int> joining = Join(_first);
-        _cluster.Run(RankSearch.DefaultWait / 2);
+        Cluster.Run(RankSearch.DefaultWait / 2);
         Assert.Contains("Check that 'dpwa relay' or a worker runs there", Assert.Single(_first.Said));
 
         StartRelay();
@@ -41,7 +32,7 @@ public sealed class RankTests : IDisposable
     {
         Assert.Throws<DpwaJoinException>(() => RankOf(Join(_first)));
 
-        Assert.Equal(RankSearch.DefaultWait.TotalSeconds, _cluster.Now.TotalSeconds, tolerance: 1);
+        Assert.Equal(RankSearch.DefaultWait.TotalSeconds, Cluster.Now.TotalSeconds, tolerance: 1);
     }
 
     [Fact]
@@ -50,13 +41,13 @@ public sealed class RankTests : IDisposable
         StartRelay();
         Assert.Equal((0, 1), (RankOf(Join(_first)), RankOf(Join(_second))));
         Task<int> successor = Join(_third);
-        _cluster.Run(AWhile);
+        Cluster.Run(AWhile);
         Assert.Contains("all 2 ranks are in use", Assert.Single(_third.Said));
 
         _second.Host.Freeze(true);
         Assert.Equal(1, RankOf(successor));
         _second.Host.Freeze(false);
-        _cluster.Run(AWhile);
+        Cluster.Run(AWhile);
 
         Assert.Equal([_second], new[] { _first, _second, _third }.Where(machine => machine.LeaseKeeper.Lost.IsCompleted));
     }
@@ -67,7 +58,7 @@ public sealed class RankTests : IDisposable
         StartRelay();
         Assert.Equal(0, RankOf(Join(_first)));
 
-        _cluster.Kill(Server);
+        Cluster.Kill(Server);
         StartRelay();
 
         Assert.Equal(1, RankOf(Join(_second)));
@@ -80,14 +71,14 @@ public sealed class RankTests : IDisposable
     {
         StartRelay();
         RankOf(Join(_first));
-        _cluster.Kill(Server);
+        Cluster.Kill(Server);
 
         RankAction end = isComplete ? RankAction.Complete : RankAction.Stop;
         Task report = Start(() => _first.LeaseKeeper.ReportEndAsync(end, _first.Said.Add, default));
-        _cluster.Run(AWhile);
+        Cluster.Run(AWhile);
         Assert.Contains("to tell the relay that the run has ended", _first.Said[^1]);
         StartRelay();
-        _cluster.Run(AWhile);
+        Cluster.Run(AWhile);
 
         Assert.True(report.IsCompletedSuccessfully);
         Assert.Matches(message, Assert.Throws<DpwaJoinException>(() => RankOf(Join(_second))).Message);
@@ -101,7 +92,7 @@ public sealed class RankTests : IDisposable
         StartRankServer(isGathering);
 
         Task<int> joining = Join(_first, renewalsFail: true);
-        _cluster.Run(AWhile);
+        Cluster.Run(AWhile);
 
         Assert.Null(Assert.Single(_first.LeaseKeeper.Replies).Answer);
         Assert.StartsWith(expected, Assert.Single(_first.Said));
@@ -115,7 +106,7 @@ public sealed class RankTests : IDisposable
         Assert.Equal(0, RankOf(Join(Machine(1, "a"))));
         Assert.Contains("the run 'a' has live workers", Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(2, "b")))).Message);
 
-        _cluster.Kill(1);
+        Cluster.Kill(1);
         Assert.Equal(0, RankOf(Join(Machine(3, "b"))));
 
         relay.CloseIdle();
@@ -154,7 +145,7 @@ public sealed class RankTests : IDisposable
         Assert.Equal(0, RankOf(Join(_first)));
 
         Assert.Equal(1, loads);
-        Assert.InRange(_cluster.Now, loadTime, loadTime + AWhile);
+        Assert.InRange(Cluster.Now, loadTime, loadTime + AWhile);
         Assert.Single(_first.Said, line => line.Contains("the relay is still loading the model"));
         Assert.DoesNotContain(_first.Said, line => line.Contains("firewall"));
     }
@@ -178,12 +169,12 @@ public sealed class RankTests : IDisposable
         StartRelay(Files, relay => isBroken && relay.Endpoint.Options.Run == "a" ? throw new FormatException() : default);
 
         Assert.Contains("cannot load the model", Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(1, "a")))).Message);
-        Assert.InRange(_cluster.Now, TimeSpan.Zero, HostedRun.MaxHold);
+        Assert.InRange(Cluster.Now, TimeSpan.Zero, HostedRun.MaxHold);
         Assert.Equal(0, RankOf(Join(Machine(2, "b"))));
 
-        _cluster.Kill(2);
+        Cluster.Kill(2);
         isBroken = false;
-        _cluster.Run(HostedRun.RetryAfter);
+        Cluster.Run(HostedRun.RetryAfter);
         Assert.Equal(0, RankOf(Join(Machine(3, "a"))));
     }
 
@@ -192,7 +183,7 @@ public sealed class RankTests : IDisposable
     {
         StartRelay(Files);
         Complete(Machine(1, "a"));
-        _cluster.Kill(Server);
+        Cluster.Kill(Server);
 
         bool hasLoaded = false;
         StartRelay(Files, _ =>
@@ -210,7 +201,7 @@ public sealed class RankTests : IDisposable
     {
         StartRelay(Files);
         Complete(Machine(1, "a"));
-        _cluster.Kill(1);
+        Cluster.Kill(1);
 
         Directory.Delete(_folder["a"], recursive: true);
 
@@ -223,8 +214,8 @@ public sealed class RankTests : IDisposable
         RelayHost relay = StartRelay(Files);
         _folder.Write("a", "A file in place of the run's folder stands for a full disk.");
         Complete(Machine(1, "a"));
-        _cluster.Kill(1);
-        _cluster.Run(AWhile);
+        Cluster.Kill(1);
+        Cluster.Run(AWhile);
         relay.CloseIdle();
         Assert.True(Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(2, "a")))).HasRunEnded);
 
@@ -241,42 +232,6 @@ public sealed class RankTests : IDisposable
         RankOf(Join(machine));
         Task report = Start(() => machine.LeaseKeeper.ReportEndAsync(RankAction.Complete, machine.Said.Add, default));
         while (!report.IsCompleted)
-            _cluster.RunNext();
-    }
-
-    private VirtualMachine Machine(int index, string run = "") =>
-        new(_cluster.Host(index) ?? _cluster.StartHost(index), Options with { Run = run }, Addresses[Server] with { Name = "" });
-
-    private RelayHost StartRelay(RelayFolder? folder = null, Func<Relay, ValueTask>? load = null)
-    {
-        VirtualHost host = _cluster.StartHost(Server);
-        var relay = new RelayHost(run => Options with { Run = run }, host) { Folder = folder, LoadModel = load };
-        host.Accept = relay.Endpoint.Connections.AcceptedAsync;
-        return relay;
-    }
-
-    private void StartRankServer(bool isGathering)
-    {
-        VirtualHost host = _cluster.StartHost(Server);
-        host.Accept = new RankServer(Options, host, isNew: true, isGathering).Endpoint.Connections.AcceptedAsync;
-    }
-
-    private Task<int> Join(VirtualMachine machine, bool renewalsFail = false) => Start(() => machine.JoinAsync(renewalsFail));
-
-    /// <summary>Starts a task within an event, so that it continues on the thread of the simulation.</summary>
-    private T Start<T>(Func<T> work)
-        where T : Task
-    {
-        T? task = null;
-        _cluster.Events.At(_cluster.Now, EventPhase.Network, () => task = work());
-        _cluster.Run(TimeSpan.Zero);
-        return task!;
-    }
-
-    private int RankOf(Task<int> joining)
-    {
-        while (!joining.IsCompleted)
-            _cluster.RunNext();
-        return joining.GetAwaiter().GetResult();
+            Cluster.RunNext();
     }
 }

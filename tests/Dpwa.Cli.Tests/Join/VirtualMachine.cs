@@ -14,18 +14,20 @@ internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, Work
 
     public LeaseKeeper LeaseKeeper { get; private set; } = null!;
 
+    public RunContacts Contacts => field ??= ContactsOf(options.Cluster);
+
     /// <summary>Returns its rank when the machine would start its worker.</summary>
     /// <param name="renewalsFail">true to renew the lease in the name of another cluster, which the run rejects.</param>
     public async Task<int> JoinAsync(bool renewalsFail)
     {
-        var search = new RankSearch(Contacts(options.Cluster), wait: null, Said.Add);
-        LeaseKeeper = new(Contacts(renewalsFail ? "another" : options.Cluster));
+        var search = new RankSearch(Contacts, wait: null, Said.Add);
+        LeaseKeeper = new(renewalsFail ? ContactsOf("another") : Contacts);
         LeaseKeeper.Add(await search.AcquireAsync(earlier: null, wanted: null));
         await Gathering.WaitAsync(LeaseKeeper, options.Discovery!.Gossip!.Value, wait: null, search.IsGathering, Said.Add, default);
         LeaseKeeper.Start();
         return LeaseKeeper.Leases[0].Rank;
     }
 
-    private RunContacts Contacts(string cluster) =>
+    private RunContacts ContactsOf(string cluster) =>
         new(new(host, Name: "", options with { Cluster = cluster, TimeProvider = host }), [rendezvous], known: () => []);
 }

@@ -37,7 +37,7 @@ internal static class Gathering
             // A machine that joins a running training has not waited for anyone, so it does not list the others.
             if (hasSaidWait || !hasStarted)
                 ReportNewWorkers(answers, present, workers, say);
-            if (hasStarted || present.Count >= workers)
+            if (hasStarted || present.Count >= workers || keeper.Stopped.IsCompleted)
                 return;
 
             // Until the first renewal has been answered or has failed, nothing is known about the other machines.

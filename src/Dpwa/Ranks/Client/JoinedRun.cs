@@ -83,6 +83,9 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <inheritdoc cref="LeaseKeeper.Lost"/>
     public Task<RankLease> Lost => _leaseKeeper.Lost;
 
+    /// <inheritdoc cref="RunContacts.Stopped"/>
+    public Task<string> Stopped => _contacts.Stopped;
+
     private IEnumerable<WorkerAddress> KnownPeers =>
         AddressList.TryDecode(Encoding.UTF8.GetBytes(_saved.Record.Addresses), _request.Token.Workers) ?? [];
 
@@ -145,7 +148,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     public async Task MeetAsync(Action<string> say, CancellationToken ct)
     {
         await Gathering.WaitAsync(_leaseKeeper, _request.Token.Workers, _request.Wait, _isGathering, say, ct);
-        if (ct.IsCancellationRequested)
+        if (ct.IsCancellationRequested || Stopped.IsCompleted)
             return;
         _leaseKeeper.Start();
         if (_rankServerHost is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Token.Workers)
@@ -205,6 +208,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         _leaseKeeper.Dispose();
+        await _contacts.ReportExitAsync();
         await CloseRankServerAsync();
         _saved.Dispose();
     }
@@ -231,6 +235,7 @@ internal sealed class JoinedRun : IAsyncDisposable
         _rankServerHost = new(_settings, RankServer.Name);
         bool isNew = _request.Invites && Names.Count == 0;
         var server = new RankServer(_settings, _rankServerHost, isNew, isGathering: _request.Invites);
+        server.Admission.Owner = _contacts.Machine;
         WorkerAddress address = _local.Of(RankServer.Name, 0);
         WorkerListener.Open(_rankServerHost, address, _settings, server.Endpoint.Log, server.Endpoint.Connections.AcceptedAsync);
     }

@@ -46,6 +46,9 @@ internal sealed class LeaseKeeper : IDisposable
     /// <summary>Completes when another machine has taken over a rank of this one.</summary>
     public Task<RankLease> Lost => _lost.Task;
 
+    /// <inheritdoc cref="RunContacts.Stopped"/>
+    public Task<string> Stopped => _contacts.Stopped;
+
     public void Add(RankLease lease) => _leases = _leases.Add(lease);
 
     /// <summary>Tells the run from now on that this machine's workers have started.</summary>
@@ -98,7 +101,7 @@ internal sealed class LeaseKeeper : IDisposable
             foreach (RankLease lease in _leases)
             {
                 var renewal = new RankRequest(_action, lease.Rank, lease.Lease);
-                RankReply reply = await RunContacts.AskAsync(query, address, renewal, ct);
+                RankReply reply = await _contacts.AskAsync(query, address, renewal, ct);
                 _replies[address] = reply;
                 RecordReply(reply, lease);
                 if (reply.Answer is null)

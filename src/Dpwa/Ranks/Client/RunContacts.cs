@@ -1,3 +1,5 @@
+using System.Collections.Concurrent;
+using System.Security.Cryptography;
 using Dpwa.Hosting;
 using Dpwa.Transport;
 
@@ -19,6 +21,17 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
     /// <summary>The number of workers that are asked in addition to the addresses of the token.</summary>
     private const int MaxKnown = 16;
 
+    private readonly TaskCompletionSource<string> _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+    /// <summary>For each address, whether it has answered the last request.</summary>
+    private readonly ConcurrentDictionary<WorkerAddress, bool> _answers = new();
+
+    /// <summary>The identity of this launch, which all its requests carry.</summary>
+    public MachineId Machine { get; } = new(BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong))), Environment.MachineName);
+
+    /// <summary>Completes when <c>dpwa stop --all</c> has ordered this machine to stop. The result is the user who has run it.</summary>
+    public Task<string> Stopped => _stopped.Task;
+
     public TimeProvider Time => me.Options.TimeProvider;
 
     public IReadOnlyList<WorkerAddress> Rendezvous => rendezvous;
@@ -26,14 +39,20 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
     /// <summary>The addresses of the token, followed by some of the workers.</summary>
     public IEnumerable<WorkerAddress> All => rendezvous.Union(known().Take(MaxKnown).Select(worker => worker with { Name = "" }));
 
-    public static async Task<RankReply> AskAsync(WorkerQuery query, WorkerAddress address, RankRequest request, CancellationToken ct)
+    public async Task<RankReply> AskAsync(WorkerQuery query, WorkerAddress address, RankRequest request, CancellationToken ct)
     {
         try
         {
-            return new(address, await query.AskAsync(request, ct));
+            RankAnswer answer = await query.AskAsync(request with { Machine = Machine }, ct);
+            _answers[address] = true;
+            if (answer.StoppedBy is { } user)
+                _stopped.TrySetResult(user);
+            return new(address, answer);
         }
         catch (TransportException e)
         {
+            if (!ct.IsCancellationRequested)
+                _answers[address] = false;
             return new(address, null, e.Failure);
         }
     }
@@ -49,8 +68,12 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
             return await AskAsync(query, address, request, CancellationToken.None);
         }));
 
+    /// <summary>Tells the addresses that are up that this machine exits, so that nobody takes it for one that has failed.</summary>
+    public Task ReportExitAsync() => AskAsync(
+        rendezvous.Where(address => _answers.GetValueOrDefault(address)), new RankRequest(RankAction.Probe) { HasExited = true });
+
     /// <summary>Finds out which addresses answer.</summary>
-    /// <exception cref="DpwaJoinException">One of them reports that the run has ended, or that it cannot be continued.</exception>
+    /// <exception cref="DpwaJoinException">One of them reports that the run has ended or cannot go on, or stops this machine.</exception>
     public async Task<RankReply[]> ProbeAsync(IEnumerable<WorkerAddress> addresses)
     {
         RankReply[] replies = await AskAsync(addresses, new(RankAction.Probe));
@@ -64,6 +87,8 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
                 throw new DpwaJoinException($"Cannot join the run: {Explain(reply)}");
         }
 
+        if (Stopped.IsCompleted)
+            throw DpwaJoinException.StoppedBy(await Stopped);
         return replies;
     }
 

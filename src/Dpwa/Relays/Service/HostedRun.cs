@@ -73,6 +73,14 @@ internal sealed class HostedRun : IEndpointOwner
     public async ValueTask AnswerAsync(Link link)
     {
         RankRequest? rankRequest = RankRequestOf(link);
+
+        // A machine that exits only tells the roster, which needs no model, also after the end of the run.
+        if (rankRequest is { HasExited: true, Action: RankAction.Probe })
+        {
+            await Relay.AnswerAsync(link).ConfigureAwait(false);
+            return;
+        }
+
         bool asksToJoin = rankRequest?.Action is RankAction.Probe or RankAction.Acquire;
         if (asksToJoin)
             RefuseIfEnded(link);

@@ -19,15 +19,22 @@ internal sealed class RelayHost : IEndpointOwner
     private readonly Lock _lock = new();
     private readonly ConcurrentDictionary<string, HostedRun> _openRuns = [];
     private readonly Func<string, DpwaOptions> _optionsOf;
-    private long _bytesForwardedByClosedRuns;
 
-    /// <summary>Creates the host. The caller then lets the endpoint accept connections.</summary>
+    /// <summary>Stands for the runs that are not open. It admits no machines, so its roster is empty.</summary>
+    private readonly Relay _front;
+
+    private long _bytesForwardedByClosedRuns;
+    private int _openConnections;
+
+    /// <summary>Creates the host. The caller then passes connections to <see cref="AcceptedAsync"/>.</summary>
     /// <param name="optionsOf">Returns the options for the name of a run.</param>
     /// <param name="host">The network.</param>
     public RelayHost(Func<string, DpwaOptions> optionsOf, IHost host)
     {
         _optionsOf = optionsOf;
-        Endpoint = new Relay(optionsOf(""), host).Endpoint;
+        _front = new Relay(optionsOf(""), host);
+        _front.Admission.Occupant = () => LiveRunOtherThan(_front);
+        Endpoint = _front.Endpoint;
         Endpoint.Owner = this;
         Endpoint.Route = Route;
     }
@@ -56,8 +63,24 @@ internal sealed class RelayHost : IEndpointOwner
         }
     }
 
-    /// <summary>Answers the request for the list of runs, which is the only one that <see cref="Route"/> leaves here.</summary>
-    public ValueTask AnswerAsync(Link link) => link.AnswerAsync(new RawMessage(MessageType.Runs), Protobuf.Encode(RunLister.List(this)));
+    /// <summary>The number of connections, whether their clients have the key or not.</summary>
+    public int OpenConnections => Volatile.Read(ref _openConnections);
+
+    /// <summary>Serves a connection until it ends.</summary>
+    public async ValueTask AcceptedAsync(IDuplex duplex)
+    {
+        Interlocked.Increment(ref _openConnections);
+        await Endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
+        Interlocked.Decrement(ref _openConnections);
+    }
+
+    /// <summary>Answers the two requests that <see cref="Route"/> leaves here.</summary>
+    public ValueTask AnswerAsync(Link link)
+    {
+        if (link.Message.Type == MessageType.RosterRequest)
+            return _front.AnswerAsync(link);
+        return link.AnswerAsync(new RawMessage(MessageType.Runs), Protobuf.Encode(RunLister.List(this)));
+    }
 
     /// <summary>Frees the memory of the runs that nobody uses, except for the last one. Call it regularly.</summary>
     public void CloseIdle()
@@ -82,6 +105,10 @@ internal sealed class RelayHost : IEndpointOwner
     {
         if (link.Message.Type == MessageType.RunsRequest)
             return null;
+
+        // A run that is not open has no machines, so a question about them opens none.
+        if (link.Message.Type == MessageType.RosterRequest)
+            return Relays.FirstOrDefault(relay => relay.Endpoint.Cluster == link.Message.Envelope.Cluster)?.Endpoint;
         lock (_lock)
         {
             foreach (HostedRun deleted in Runs.Where(WasDeleted))
@@ -111,9 +138,11 @@ internal sealed class RelayHost : IEndpointOwner
     private HostedRun Open(string name)
     {
         var relay = new Relay(_optionsOf(name), Endpoint.Host);
-        relay.Admission.Occupant = () => Runs.FirstOrDefault(other => other.Relay != relay && other.Relay.Admission.IsLive)?.Name;
+        relay.Admission.Occupant = () => LiveRunOtherThan(relay);
         return new HostedRun(relay, Folder?.EndOf(name), LoadModel ?? (static _ => ValueTask.CompletedTask));
     }
+
+    private string? LiveRunOtherThan(Relay relay) => Runs.FirstOrDefault(run => run.Relay != relay && run.Relay.Admission.IsLive)?.Name;
 
     private void Close(HostedRun run)
     {

@@ -93,6 +93,10 @@ internal enum MessageType : byte
     /// <summary>Asks a relay for the list of its runs, which is the body of the response.</summary>
     RunsRequest = 41,
     Runs = 42,
+
+    /// <summary>Requests the machines of a run, which are the body of the response. It may order some of them to stop.</summary>
+    RosterRequest = 43,
+    Roster = 44,
 }
 
 /// <summary>Extensions of <see cref="MessageType"/>.</summary>
@@ -104,7 +108,7 @@ internal static class MessageTypes
             or MessageType.StreamRequest or MessageType.StatusRequest or MessageType.CallBackRequest or MessageType.AddressRequest
             or MessageType.RankRequest or MessageType.CircuitRequest or MessageType.CallsRequest or MessageType.GreetingRequest
             or MessageType.MainStateRequest or MessageType.ProfileRequest or MessageType.BlocksRequest or MessageType.ManifestRequest
-            or MessageType.ExperimentRequest or MessageType.RunsRequest;
+            or MessageType.ExperimentRequest or MessageType.RunsRequest or MessageType.RosterRequest;
 
     /// <summary>Returns true if a message is a request of a later version. New requests have odd values.</summary>
     public static bool IsUnknownRequest(this MessageType type) => (byte)type % 2 == 1 && !Enum.IsDefined(type);
@@ -115,12 +119,12 @@ internal static class MessageTypes
 
     /// <summary>Returns true if a request is for whoever listens at an address, even if that is not the expected worker.</summary>
     public static bool IsForAnyone(this MessageType type) =>
-        type is MessageType.GreetingRequest or MessageType.RankRequest or MessageType.RunsRequest;
+        type is MessageType.GreetingRequest or MessageType.RankRequest or MessageType.RunsRequest or MessageType.RosterRequest;
 
     /// <summary>Returns true if a body follows a message.</summary>
     public static bool HasBody(this MessageType type) =>
         type is MessageType.Snapshot or MessageType.Layout or MessageType.Status or MessageType.Blocks or MessageType.Manifest
-            or MessageType.Runs;
+            or MessageType.Runs or MessageType.Roster;
 
     /// <summary>Returns true if a message is a valid response to a request.</summary>
     public static bool Answers(this MessageType type, MessageType request) => type == MessageType.Refusal || type == request + 1;

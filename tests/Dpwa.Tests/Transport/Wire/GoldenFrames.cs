@@ -155,7 +155,16 @@ internal static class GoldenFrames
         OfExperiment("experiment", MessageType.Experiment, Answering with { Phase = EntryPhase.CommonStart, Rank = 1 }, factor: 3),
         new("runs-request", Asking, new RawMessage(MessageType.RunsRequest)),
         new("runs", Answering, new RawMessage(MessageType.Runs), Body: Fields(Nested(1, Text(1, "lora"), Number(2, 2)), Number(2, 1))),
+        new(
+            "roster-request",
+            Asking with { Receiver = 0, Fingerprint = 0 },
+            new RosterRequest(Stop: [7], By: "anna@pc"),
+            Fields(Nested(1, Bytes(7UL)), Text(2, "anna@pc"))),
+        new("roster", Answering, new RawMessage(MessageType.Roster), Body: Machines.Encode()),
     ];
+
+    private static RosterAnswer Machines =>
+        new("w2", [new RosterEntry(new MachineId(7, "gpu1"), MachineState.Stopping, [1, 2], TimeSpan.FromSeconds(1))]) { Owner = 7 };
 
     private static WireMessage Published => Answering with { Sequence = 4, AgeMicroseconds = 1500 };
 
