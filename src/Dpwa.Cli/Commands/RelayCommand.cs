@@ -37,6 +37,8 @@ internal sealed class RelayCommand : DpwaCommand
     private readonly Option<double> _saveInterval =
         Value("--save-every", "SECONDS", "Time between two saves of the model (with --keep).", 60.0).AtLeast(1).AtMostADay();
 
+    private readonly Option<IPEndPoint?> _metrics = MetricsServer.NewOption();
+
     public RelayCommand()
         : base(
             "relay",
@@ -45,7 +47,7 @@ internal sealed class RelayCommand : DpwaCommand
             "dpwa relay --port 8443")
     {
         Add(_token);
-        AddOptions(_port, _keep, _saveInterval);
+        AddOptions(_port, _keep, _saveInterval, _metrics);
         Validators.Add(result =>
         {
             if (result.GetResult(_saveInterval) is { Implicit: false } && result.GetResult(_keep) is null)
@@ -71,7 +73,9 @@ internal sealed class RelayCommand : DpwaCommand
             Folder = kept ?? FolderInHome(token),
             LoadModel = kept is null ? null : LoadModel,
         };
+        await using MetricsServer? metrics = await MetricsServer.StartAsync(host, arguments.GetValue(_metrics), ct);
         Listen(network, port, host);
+        if (metrics is not null) log.Say($"The relay serves its health at {metrics.Url}/healthz, and its metrics at /metrics.");
         if (kept is not null) DescribeFolder(kept, log);
         log.Say($"The relay listens on port {port}, for up to {Screen.Plural(token.Workers, "worker")}.");
 

@@ -1,15 +1,11 @@
 using System.Net;
-using System.Net.Sockets;
 using System.Security.Cryptography;
 using System.Text.Json.Nodes;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Watch;
 using Microsoft.AspNetCore.Builder;
-using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Routing;
-using Microsoft.Extensions.DependencyInjection;
-using Microsoft.Extensions.Hosting;
 
 namespace Dpwa.Cli.Dashboard;
 
@@ -24,6 +20,8 @@ internal sealed class DashboardServer : IAsyncDisposable
     /// <summary>The number of points in a history, unless the request asks for another number.</summary>
     private const int DefaultPoints = 600;
 
+    private const int MaxConnections = 256;
+
     private readonly WebApplication _app;
     private readonly DashboardOptions _options;
     private readonly RunStore _store;
@@ -34,18 +32,7 @@ internal sealed class DashboardServer : IAsyncDisposable
     {
         _options = options;
         _store = RunStore.Open(options.Data);
-        // Do not use environment variables or files of this folder, which are meant for other programs.
-        WebApplicationBuilder builder = WebApplication.CreateEmptyBuilder(new());
-        builder.WebHost.UseKestrelCore().ConfigureKestrel(kestrel =>
-        {
-            kestrel.AddServerHeader = false;
-            kestrel.Limits.MaxRequestBodySize = 0;
-            kestrel.Limits.MaxConcurrentConnections = 256;
-            kestrel.Listen(options.Listen, options.Port);
-        });
-        builder.Services.AddRoutingCore();
-        builder.Services.Configure<HostOptions>(host => host.ShutdownTimeout = TimeSpan.FromSeconds(1));
-        _app = builder.Build();
+        _app = WebServer.Create(options.EndPoint, MaxConnections);
         _app.Use(new RequestGuard(options).Check);
         _app.Use(ReportStorageErrors);
         _app.UseRouting();
@@ -74,16 +61,13 @@ internal sealed class DashboardServer : IAsyncDisposable
         var server = new DashboardServer(options);
         try
         {
-            await server._app.StartAsync(ct);
+            await server._app.ListenAsync(options.EndPoint, "--port", ct);
             return server;
         }
-        catch (Exception e)
+        catch
         {
             await server.DisposeAsync();
-            if (e is not (IOException or SocketException or UnauthorizedAccessException)) throw;
-            string why = (e.InnerException ?? e).Message.TrimEnd('.');
-            throw new LaunchException(
-                $"Cannot listen on {options.Listen}, port {options.Port}: {why}. Choose another port with --port.", e);
+            throw;
         }
     }
 
@@ -185,6 +169,8 @@ internal sealed record DashboardOptions
 
     /// <summary>The seconds between two updates.</summary>
     public double Interval { get; init; } = 1;
+
+    public IPEndPoint EndPoint => new(Listen, Port);
 
     public bool IsLocal => IPAddress.IsLoopback(Listen);
 }

@@ -64,7 +64,7 @@ internal static class RunTable
     private static TableColumn Column(string header, Justify alignment) =>
         new(new Text(header, Dimmed)) { Alignment = alignment, Padding = new Padding(0, 0, 2, 0) };
 
-    private static string NameOf(RunState state) => state switch
+    public static string NameOf(RunState state) => state switch
     {
         RunState.Paused => "paused",
         RunState.Training => "training",

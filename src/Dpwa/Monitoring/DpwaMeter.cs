@@ -103,6 +103,9 @@ internal static class DpwaMeter
 
     public static void OutlierRejected(string worker) => Count(Outliers, Of(worker));
 
+    /// <summary>Lets a listener count the rejected clients, without turning on the other instruments.</summary>
+    public static void ReportRejectionsTo(MeterListener listener) => listener.EnableMeasurementEvents(Rejected);
+
     public static void ClientRejected(string worker, string kind) => Count(Rejected, Of(worker), new("error.type", kind));
 
     private static void Count(Counter<long> counter, params ReadOnlySpan<KeyValuePair<string, object?>> tags)

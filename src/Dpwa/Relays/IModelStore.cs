@@ -12,6 +12,12 @@ internal interface IModelStore : IEndpointOwner
     /// <summary>Whether the disk lacks something that is in memory.</summary>
     bool HasUnsaved { get; }
 
+    /// <summary>The number of saves that have failed.</summary>
+    long FailedSaves => 0;
+
+    /// <summary>Whether the last attempt to save has failed.</summary>
+    bool HasFailedToSave => false;
+
     /// <summary>Whether workers can train on. If not, they must be refused, and only <c>dpwa pull</c> gets the weights.</summary>
     bool CanContinue => WhyCannotContinue is null;
 

@@ -79,7 +79,8 @@ public sealed class RemoteCommandTests : TokenTest
         Assert.Contains("2 of 3 workers running", status.OutputText);
         Assert.DoesNotContain("not running", status.OutputText);
         Command top = await DpwaAsync(["top", .. run, "--timeout", "60", "--rounds", "1", "--json"]);
-        Assert.Equal(Environment.MachineName, (string?)JsonNode.Parse(top.OutputText)!["workers"]![0]!["machine"]);
+        JsonArray workers = JsonNode.Parse(top.OutputText)!["workers"]!.AsArray();
+        Assert.Equal(2, workers.Count(worker => (string?)worker!["machine"] == Environment.MachineName));
 
         Command stop = await DpwaAsync(["stop", "--all", .. run]);
         Assert.Equal(0, stop.ExitCode);

@@ -83,7 +83,7 @@ internal sealed class PollingWorker : IParameterSet
             {
             }
         }
-        catch (DpwaException e) when (e is DpwaCutOffException or DpwaConfigurationException)
+        catch (DpwaException e) when (e is DpwaCutOffException or DpwaConfigurationException or DpwaJoinException)
         {
             Error = e.Message;
         }

@@ -62,6 +62,9 @@ internal sealed class HostedRun : IEndpointOwner
     /// <summary>Whether closing the run would lose something, or repeat a load.</summary>
     public bool IsBusy => _state == ModelState.Loading || Relay.ModelStore is { HasUnsaved: true } || _endFile is { HasUnsaved: true };
 
+    /// <summary>Whether the last attempt to write the model or the end of the run has failed.</summary>
+    public bool HasFailedToSave => Relay.ModelStore is { HasFailedToSave: true } || _endFile is { HasFailedToSave: true };
+
     /// <summary>Whether the run has read or written a file.</summary>
     public bool HasHadFiles =>
         IsUnreadable || _endFile is { IsOnDisk: true } || Relay.ModelStore is { Saved.Run: > 0 } or { CanContinue: false };

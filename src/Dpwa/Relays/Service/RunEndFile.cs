@@ -45,6 +45,9 @@ internal sealed class RunEndFile
 
     public bool HasUnsaved => !Encode().SequenceEqual(_saved);
 
+    /// <summary>Whether the last attempt to write has failed, and the file is still out of date.</summary>
+    public bool HasFailedToSave { get => field && HasUnsaved; private set; }
+
     /// <summary>Returns the content of a file; null if it is missing or cannot be read.</summary>
     public static Schema.RunEnd? TryRead(string path)
     {
@@ -70,11 +73,13 @@ internal sealed class RunEndFile
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
+                HasFailedToSave = true;
                 _log.Sometimes("end")?.CannotKeepEnd(_path, e.Message);
                 return false;
             }
 
             IsOnDisk = true;
+            HasFailedToSave = false;
             _saved = current;
             return true;
         }

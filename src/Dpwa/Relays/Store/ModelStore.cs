@@ -69,6 +69,10 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
 
     public bool HasUnsaved => Held != Saved || (Held != NoModel && _reports.HasUnsaved);
 
+    public long FailedSaves { get; private set; }
+
+    public bool HasFailedToSave { get => field && HasUnsaved; private set; }
+
     private static ModelOffer NoModel => default;
 
     /// <summary>The model in memory; <see cref="NoModel"/> if there is none, or a download is overwriting it.</summary>
@@ -356,11 +360,14 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
             file.Save(_copy);
             _reports.MarkSaved(reported, _copy.Manifest.WasStoppedByUser);
             Saved = held;
+            HasFailedToSave = false;
             Log.SavedModel(description);
             return true;
         }
         catch (DpwaCheckpointException e)
         {
+            FailedSaves++;
+            HasFailedToSave = true;
             Log.Sometimes("save")?.CannotSaveModel(e.Message);
             _retriesAt = endpoint.Now + endpoint.Deadline;
             return false;

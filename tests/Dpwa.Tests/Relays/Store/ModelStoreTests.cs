@@ -378,8 +378,10 @@ public sealed class ModelStoreTests
         Assert.NotEmpty(fleet.Logs.Of(nameof(LogMessages.CannotSaveModel)));
         Assert.Single(fleet.Logs.Of(nameof(LogMessages.RelayLacksFinalModel)));
         Assert.Equal(good.Weights, KeptModel.Read(fleet.File.Previous, fleet.Relay).Weights);
+        Assert.True(fleet.Relay.ModelStore is { HasFailedToSave: true, FailedSaves: > 0 });
         Directory.Delete(fleet.File.Newest);
         fleet.RunUntil(() => fleet.Saved.IsFinal);
+        Assert.False(fleet.Relay.ModelStore.HasFailedToSave);
         Assert.Equal(fleet.Workers[0].Weights, fleet.ReadFile().Weights);
     }
 
