@@ -177,7 +177,9 @@ internal sealed class Ledger
             foreach (StripeRange repeat in Repeats.In(stripe))
             {
                 long position = Plan.PositionOf(stripe, repeat.Start);
-                if (position >= repeatsFrom)
+
+                // A stream's length may have become known after its cursor had passed the end.
+                if (position >= repeatsFrom && repeat.Start < LengthOf(stripe))
                     first = Math.Min(first, position);
             }
         }
