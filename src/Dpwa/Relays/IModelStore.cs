@@ -19,10 +19,7 @@ internal interface IModelStore : IEndpointOwner
     bool HasFailedToSave => false;
 
     /// <summary>Whether workers can train on. If not, they must be refused, and only <c>dpwa pull</c> gets the weights.</summary>
-    bool CanContinue => WhyCannotContinue is null;
-
-    /// <summary>The reason and the remedy, as the end of a sentence; null if the run can continue.</summary>
-    string? WhyCannotContinue => null;
+    bool CanContinue => true;
 
     /// <summary>Saves the model for the last time, before the process exits. Returns false if the disk still lacks some of it.</summary>
     bool SaveAndStop();

@@ -16,7 +16,7 @@ internal sealed class WeightsOnlyStore(ModelCopy copy) : IModelStore
 
     public bool HasUnsaved => false;
 
-    public string WhyCannotContinue => Manifest.WhyWeightsOnly;
+    public bool CanContinue => false;
 
     public bool SaveAndStop() => true;
 
