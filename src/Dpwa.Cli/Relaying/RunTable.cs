@@ -25,19 +25,16 @@ internal static class RunTable
             Console.Out.WriteLine("To learn why a run is unreadable, try 'dpwa pull', and see the relay's log.");
     }
 
-    public static JsonArray ToJson(RunList list) =>
-    [
-        .. list.Runs.Select(run => new JsonObject
-        {
-            ["name"] = run.Name,
-            ["state"] = NameOf(run.State),
-            ["workers"] = run.Workers,
-            ["progress"] = run.HasProgress ? run.Progress : null,
-            ["steps"] = run.HasSteps ? run.Steps : null,
-            ["bytes"] = run.Bytes,
-            ["ageSeconds"] = run.HasAgeSeconds ? run.AgeSeconds : null,
-        }),
-    ];
+    public static JsonArray ToJson(RunList list) => Json.Array(list.Runs.Select(run => new JsonObject
+    {
+        ["name"] = run.Name,
+        ["state"] = NameOf(run.State),
+        ["workers"] = run.Workers,
+        ["progress"] = run.HasProgress ? run.Progress : null,
+        ["steps"] = run.HasSteps ? run.Steps : null,
+        ["bytes"] = run.Bytes,
+        ["ageSeconds"] = run.HasAgeSeconds ? run.AgeSeconds : null,
+    }));
 
     private static Table Build(RunList list)
     {
