@@ -1,5 +1,6 @@
 using System.CommandLine;
 using System.Net;
+using System.Runtime.InteropServices;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Relaying;
@@ -57,6 +58,7 @@ internal sealed class RelayCommand : DpwaCommand
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
+        using PosixSignalRegistration? sizeLimit = SurviveFileSizeLimit();
         JoinToken token = TokenArgument.Read(arguments.GetValue(_token), "'dpwa relay'");
         int port = arguments.GetValue(_port) ?? (await LocalAddresses.FindOwnAsync(token.Addresses) ?? token.Addresses[0]).Port;
         using KeepFolder? keep = LockFolder(arguments.GetValue(_keep), token);
@@ -110,6 +112,13 @@ internal sealed class RelayCommand : DpwaCommand
         if (token.Workers == 1)
             throw new LaunchException("--keep requires a token for at least 2 workers. It is enough to start one of them.");
         return KeepFolder.Lock(path, remedy: "Stop it, or choose another folder.");
+    }
+
+    /// <summary>Makes a write beyond <c>ulimit -f</c> fail like one to a full disk. By default, its signal ends the process.</summary>
+    private static PosixSignalRegistration? SurviveFileSizeLimit()
+    {
+        const PosixSignal fileSizeLimitExceeded = (PosixSignal)25;
+        return OperatingSystem.IsWindows() ? null : PosixSignalRegistration.Create(fileSizeLimitExceeded, signal => signal.Cancel = true);
     }
 
     /// <summary>A relay that keeps no models still remembers which runs have ended. Returns null without a home folder.</summary>

@@ -11,8 +11,9 @@ internal static class BestEffort
             operation();
             return true;
         }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException or ArgumentOutOfRangeException)
         {
+            // The last type is how .NET reports a file size limit.
             return false;
         }
     }

@@ -87,14 +87,9 @@ internal sealed partial class DurableFile : IDisposable
     {
         if (IsInPlace)
             return;
-        try
-        {
-            _file.Dispose();
-        }
-        catch (IOException)
-        {
-            // Flushing the buffer failed too. The handle is closed anyway.
-        }
+
+        // Flushing the buffer may fail too. The handle is closed anyway.
+        BestEffort.Run(_file.Dispose);
 
         // The disk may be gone. The first failure has been reported, and the next save deletes the file.
         BestEffort.Delete(_temporary);

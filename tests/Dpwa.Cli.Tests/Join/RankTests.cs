@@ -225,6 +225,35 @@ public sealed class RankTests : VirtualRunTest, IDisposable
         Assert.True(RunEndFile.TryRead(Files.EndOf("a"))!.HasCompletedBy);
     }
 
+    [Fact]
+    public void A_relay_that_is_still_loading_the_model_records_the_end_of_the_run()
+    {
+        StartRelay(Files);
+        RankOf(Join(_first));
+        Cluster.Kill(Server);
+        StartRelay(Files, relay => relay.Endpoint.PauseAsync(TimeSpan.FromHours(1)));
+
+        Start(() => _first.LeaseKeeper.ReportEndAsync(RankAction.Complete, _first.Said.Add, default));
+        Cluster.Run(AWhile);
+
+        Assert.True(RunEndFile.TryRead(Files.EndOf(""))!.HasCompletedBy);
+    }
+
+    [Fact]
+    public void A_relay_that_cannot_read_whether_a_run_has_ended_admits_nobody_until_it_can()
+    {
+        StartRelay(Files);
+        Complete(Machine(1, "a"));
+        Cluster.Kill(1);
+        Cluster.Kill(Server);
+        StartRelay(Files);
+
+        using (File.Open(Files.EndOf("a"), FileMode.Open, FileAccess.ReadWrite, FileShare.None))
+            Assert.Contains("cannot read the files", Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(2, "a")))).Message);
+
+        Assert.True(Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(3, "a")))).HasRunEnded);
+    }
+
     private RelayFolder Files => new(_folder.Location, Options.Cluster);
 
     private void Complete(VirtualMachine machine)

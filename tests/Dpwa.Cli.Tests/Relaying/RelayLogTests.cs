@@ -5,7 +5,7 @@ using Dpwa.Tests.Shared;
 
 namespace Dpwa.Cli.Tests.Relaying;
 
-public sealed class RelayLogTests
+public sealed class RelayLogTests : TokenTest
 {
     [Fact]
     public async Task Lines_that_a_full_disk_has_lost_are_counted_once_it_has_room()
@@ -50,6 +50,28 @@ public sealed class RelayLogTests
         isRead.Set();
 
         await written.FirstAsync(line => line.Contains("Lines lost"));
+    }
+
+    [Theory]
+    [Slow]
+    [InlineData("exec \"$@\" > /dev/full 2>&1")]
+    [InlineData("ulimit -f 0; exec \"$@\" > relay.log 2>&1")]
+    public async Task A_relay_whose_output_fails_serves_and_stops_as_usual(string script)
+    {
+        string token = NewToken();
+
+        // By default, the runtime maps its code through a file, which the limit would forbid.
+        Dictionary<string, string> variables = new(Home("relay")) { ["DOTNET_EnableWriteXorExecute"] = "0" };
+        await using var relay = DpwaProcess.StartCommand(
+            Folder.Location, variables,
+            "sh", "-c", script, "sh", "dotnet", DpwaProcess.PathOf("Dpwa.Cli.dll"), "relay", token, "--keep", "runs");
+        Task<int> exit = relay.ExitCodeAsync();
+        while ((await DpwaAsync("runs", token)).ExitCode != 0)
+            Assert.False(exit.IsCompleted);
+
+        await relay.SignalAsync("TERM");
+
+        Assert.Equal(0, await exit);
     }
 
     private sealed class Output(Action<string> write) : TextWriter

@@ -30,6 +30,7 @@ internal sealed class HostedRun : IEndpointOwner
     /// <param name="relay">The relay, whose requests go through this object from now on.</param>
     /// <param name="endFile">The path of the <see cref="RunEndFile"/>; null to keep the end only in memory.</param>
     /// <param name="loadModel">Gives the relay its <see cref="Relay.ModelStore"/>, if models are kept. It may block.</param>
+    /// <exception cref="IOException">The end file exists, but cannot be read at the moment.</exception>
     public HostedRun(Relay relay, string? endFile, Func<Relay, ValueTask> loadModel)
     {
         Relay = relay;
@@ -77,22 +78,17 @@ internal sealed class HostedRun : IEndpointOwner
     {
         RankRequest? rankRequest = RankRequestOf(link);
 
-        // A machine that exits only tells the roster, which needs no model, also after the end of the run.
-        if (rankRequest is { HasExited: true, Action: RankAction.Probe })
-        {
-            await Relay.AnswerAsync(link).ConfigureAwait(false);
-            return;
-        }
-
-        bool asksToJoin = rankRequest?.Action is RankAction.Probe or RankAction.Acquire;
+        // Renewals and reports need no model. A machine that is in the run must keep its rank, and be able to report the end.
+        bool asksToJoin = rankRequest is { Action: RankAction.Probe or RankAction.Acquire, HasExited: false };
         if (asksToJoin)
             RefuseIfEnded(link);
 
         // A machine that is refused because of another run must not make the relay hold two models.
         bool isTurnedAway = asksToJoin && !Relay.Admission.IsLive && Relay.Admission.Occupant() is not null;
-        bool takesPart = link.Record is not null || (rankRequest is not null && !isTurnedAway);
+        bool takesPart = link.Record is not null || (asksToJoin && !isTurnedAway);
         bool asksForModel = link.Message.Type is MessageType.ManifestRequest or MessageType.Ping or MessageType.Fetch;
-        if (takesPart || asksForModel)
+        bool isStoredWithModel = rankRequest?.Action == RankAction.Interrupt;
+        if (takesPart || asksForModel || isStoredWithModel)
             await RequireModelAsync(link).ConfigureAwait(false);
         if (takesPart && Relay.ModelStore is { CanContinue: false })
             throw Refuse(link, CloseReason.OnlyWeights, "only the weights of the run can be read, not its progress");

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Ranks;
 using Dpwa.Transport;
@@ -114,7 +115,7 @@ internal sealed class RelayHost : IEndpointOwner
             foreach (HostedRun deleted in Runs.Where(WasDeleted))
                 Close(deleted);
             string name = FindRun(link) ?? throw CloseFrames.Send(link.Duplex, CloseReason.NoSuchRun, "the relay has no run of this name");
-            HostedRun run = _openRuns.GetOrAdd(name, Open);
+            HostedRun run = _openRuns.GetOrAdd(name, Open, link);
             run.UsedAt = Endpoint.Now;
             return run.Relay.Endpoint;
         }
@@ -135,11 +136,20 @@ internal sealed class RelayHost : IEndpointOwner
     /// <summary>Returns true if the operator has deleted the files of a run that has no machines. Its name is then free again.</summary>
     private bool WasDeleted(HostedRun run) => run is { HasHadFiles: true, HasMachines: false, IsBusy: false } && !Folder!.Has(run.Name);
 
-    private HostedRun Open(string name)
+    /// <exception cref="TransportException">It is unknown whether the run has ended, and the client has been told so.</exception>
+    private HostedRun Open(string name, Link client)
     {
         var relay = new Relay(_optionsOf(name), Endpoint.Host);
         relay.Admission.Occupant = () => LiveRunOtherThan(relay);
-        return new HostedRun(relay, Folder?.EndOf(name), LoadModel ?? (static _ => ValueTask.CompletedTask));
+        try
+        {
+            return new HostedRun(relay, Folder?.EndOf(name), LoadModel ?? (static _ => ValueTask.CompletedTask));
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            Endpoint.Log.Visible.Sometimes("open", name)?.CannotOpenRun(e.Message);
+            throw CloseFrames.Send(client.Duplex, CloseReason.Unreadable, "the relay cannot read the files of the run");
+        }
     }
 
     private string? LiveRunOtherThan(Relay relay) => Runs.FirstOrDefault(run => run.Relay != relay && run.Relay.Admission.IsLive)?.Name;

@@ -18,15 +18,16 @@ internal sealed class RunEndFile
     private volatile byte[] _saved;
 
     /// <summary>Tells an admission what the file says, and writes each later change.</summary>
+    /// <exception cref="IOException">The file exists, but cannot be read at the moment.</exception>
     public RunEndFile(string path, Admission admission, WorkerLog log)
     {
         _path = path;
         _admission = admission;
         _log = log;
 
-        Schema.RunEnd? read = TryRead(path);
+        Schema.RunEnd? read = Read(path);
         if (read is null && File.Exists(path))
-            log.CannotKeepEnd(path, "it is damaged or cannot be read. The run counts as unfinished.");
+            log.CannotKeepEnd(path, "it is damaged. The run counts as unfinished.");
         if (read is { HasCompletedBy: true })
             admission.End = new RankRequest(RankAction.Complete, read.CompletedBy);
         if (read is { HasStoppedBy: true })
@@ -51,10 +52,9 @@ internal sealed class RunEndFile
     /// <summary>Returns the content of a file; null if it is missing or cannot be read.</summary>
     public static Schema.RunEnd? TryRead(string path)
     {
-        byte[]? bytes = null;
-        if (File.Exists(path))
-            BestEffort.Run(() => bytes = File.ReadAllBytes(path));
-        return bytes is null ? null : Protobuf.TryDecode(bytes, Schema.RunEnd.Parser, Checked);
+        Schema.RunEnd? end = null;
+        BestEffort.Run(() => end = Read(path));
+        return end;
     }
 
     /// <summary>Writes the file if it is out of date. Returns false if that fails.</summary>
@@ -71,8 +71,9 @@ internal sealed class RunEndFile
                 file.Stream.Write(current);
                 file.Commit();
             }
-            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+            catch (Exception e)
             {
+                // No failure of the disk may end the relay.
                 HasFailedToSave = true;
                 _log.Sometimes("end")?.CannotKeepEnd(_path, e.Message);
                 return false;
@@ -84,6 +85,10 @@ internal sealed class RunEndFile
             return true;
         }
     }
+
+    /// <summary>Returns null if the file is missing or damaged.</summary>
+    private static Schema.RunEnd? Read(string path) =>
+        File.Exists(path) ? Protobuf.TryDecode(File.ReadAllBytes(path), Schema.RunEnd.Parser, Checked) : null;
 
     private static Schema.RunEnd Checked(Schema.RunEnd end)
     {

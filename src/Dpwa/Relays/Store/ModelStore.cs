@@ -106,8 +106,8 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
     {
         lock (_saveLock)
         {
-            // A download overwrites the copy, which was saved before it began. Its source still has the model.
-            bool isSaved = true;
+            // A download overwrites the copy, which was saved before it began if the disk allowed it.
+            bool isSaved = !HasFailedToSave;
             if (Held != NoModel)
                 isSaved = TryWrite();
             _isStopped = true;
@@ -364,8 +364,9 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
             Log.SavedModel(description);
             return true;
         }
-        catch (DpwaCheckpointException e)
+        catch (Exception e)
         {
+            // Whatever the cause, the relay must report it, and go on to save its other runs.
             FailedSaves++;
             HasFailedToSave = true;
             Log.Sometimes("save")?.CannotSaveModel(e.Message);
