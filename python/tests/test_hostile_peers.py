@@ -4,6 +4,8 @@ import contextlib
 import json
 import os
 import pickle
+import random
+import string
 import types
 import unittest
 from pathlib import Path
@@ -15,7 +17,7 @@ from test_main_process import BEST, callback, in_turn, take_over
 from test_scripts import NUMBERS, heard, module_of, trainer_of
 from torch.utils.data import DataLoader
 
-from dpwa._native import received
+from dpwa._native import abi, received
 from dpwa._worker.core import WorkerCore
 from dpwa.integrations import history
 from dpwa.schedules._transfer import TransferredState
@@ -176,6 +178,26 @@ class Lightning(TwoMachines):
         self.assertTrue((self.folder / "out/step=120.ckpt").exists())
 
     @markers.slow
+    def test_a_full_record_does_not_crash_the_successor(self):
+        _, (_, warnings) = self.team(2).run(fit_after_full_record, None, None)
+        self.assertEqual(1, warnings.count("it is too long"))
+        self.assertTrue((self.folder / "out/last.ckpt").exists())
+
+    @markers.slow
+    def test_a_peer_cannot_choose_the_step_in_a_file_name(self):
+        self.plant("pc/step=99999.ckpt")
+        self.team(2).run(fit_after_false_step, None, None)
+        self.assert_unharmed()
+
+    @markers.slow
+    def test_a_subclass_of_the_csv_logger_keeps_the_file_of_the_version_that_a_peer_names(self):
+        earlier = self.folder / "pc/lightning_logs/version_0/metrics.csv"
+        earlier.parent.mkdir(parents=True)
+        earlier.write_text("earlier\n0.125\n")
+        self.team(2).run(fit_with_own_logger, None, None)
+        self.assertIn("0.125", earlier.read_text())
+
+    @markers.slow
     def test_whoever_can_write_to_a_shared_folder_can_run_code_through_its_pickles(self):
         """This is a limitation that SECURITY.md documents."""
         self.plant("shared/last.ckpt")
@@ -247,6 +269,57 @@ def fit_after_malformed_record(me, _):
     fit_in_turn(me, ModelCheckpoint("out", "{step}", every_n_train_steps=20))
 
 
+def record_with(state):
+    return received.pack(dict(progress=0.1, state=state, best=[], last=0))
+
+
+def claim(me, record):
+    """Makes w1 publish a record instead of its own ones."""
+    if not me.rank:
+        publish = WorkerCore.publish_main_state
+        WorkerCore.publish_main_state = lambda core, *_: publish(core, 0.1, record)
+        WorkerCore.read_main_state = lambda _: b""
+
+
+@heard
+def fit_after_full_record(me, _):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+
+    def with_names_of(length):
+        letters = string.ascii_letters + string.digits
+        names = ["".join(random.Random(seed).choices(letters, k=length)) for seed in range(16)]
+        ranking = [[[name, None], 1e9] for name in names]
+        return record_with([[[None, ranking[0][0], ["", None], ranking]], []])
+
+    records = map(with_names_of, range(255, 0, -1))
+    claim(me, next(record for record in records if len(record) <= 4096))
+    every = dict(every_n_train_steps=20, save_last=True)
+    fit_in_turn(me, ModelCheckpoint("out", "{step}", "step", mode="max", save_top_k=20, **every))
+
+
+def fit_after_false_step(me, _):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+
+    os.chdir("pc" if me.rank else "rented")
+    if not me.rank:
+        lie = received.pack({"The metrics": {"dict": [{"tuple": ["step", {"tensor": [99999]}]}]}})
+        publish = WorkerCore.publish_state
+        WorkerCore.publish_state = lambda core, *_: publish(core, abi.HISTORY, lie)
+    saving = ModelCheckpoint(".", "{step}", every_n_train_steps=20, enable_version_counter=False)
+    fit_in_turn(me, saving)
+
+
+def fit_with_own_logger(me, _):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+    from lightning.pytorch.loggers import CSVLogger
+
+    class OwnLogger(CSVLogger):
+        pass
+
+    os.chdir("pc" if me.rank else "rented")
+    fit_in_turn(me, ModelCheckpoint("out", every_n_train_steps=20), [OwnLogger(".")])
+
+
 def resume(me, path):
     module, trainer = module_of(me)
     with contextlib.suppress(Exception):  # the file is no checkpoint, but its code has run by then
@@ -271,6 +344,28 @@ class Trainer(TwoMachines):
         self.assert_unharmed()
         self.assertIsNone(best)
         self.assertTrue((self.folder / "pc/out/_earlier-run-1/checkpoint-30").exists())
+
+    @markers.slow
+    def test_a_peer_cannot_pass_off_old_weights_as_a_checkpoint_that_it_is_writing(self):
+        self.plant("pc/out/checkpoint-500/model.safetensors")
+        os.utime(self.folder / "pc/out/checkpoint-500", (0, 0))
+        self.team(2).run(train_after_step, 500, 500)
+        self.assertTrue((self.folder / "pc/out/_earlier-run-1/checkpoint-500").exists())
+
+    @markers.slow
+    def test_the_largest_step_does_not_crash_the_successor(self):
+        (self.folder / "pc").mkdir()
+        _, (_, warnings) = self.team(2).run(train_after_step, *[received.MAX_COUNT] * 2)
+        self.assertIn("is not a count", warnings)
+
+
+@heard
+def train_after_step(me, step):
+    claim(me, record_with(["out", step, None, None, None]))
+    os.chdir("pc" if me.rank else "rented")
+    trainer = trainer_of(me, in_turn(me), **BEST, save_total_limit=1)
+    trainer.add_callback(callback(on_step_begin=lambda *_: take_over(me, trainer.dpwa)))
+    trainer.train()
 
 
 @heard

@@ -34,6 +34,9 @@ ABSENT_STAMP = 0
 # The progress of the initial record, which is less than that of any published one.
 BEFORE_START = -1
 
+# The engine's limit for an encoded record.
+MAX_RECORD_BYTES = 4096
+
 State = TypeVar("State")
 
 
@@ -103,6 +106,7 @@ class MainProcessRole(abc.ABC, Generic[State]):
         self._record = self._initial
         #: The last malformed record, which has been reported.
         self._rejected = b""
+        self._has_reported_unsendable = False
 
         # Both are as of the last call of update_role().
         self._has_role = False
@@ -282,8 +286,25 @@ class MainProcessRole(abc.ABC, Generic[State]):
             last=stamp or self._record.last,
         )
         text = record.encode()
+        # The record continues that of a peer, whose size or steps may have been at their limits.
+        if len(text) > MAX_RECORD_BYTES:
+            return self._keep_record("it is too long")
+        try:
+            sent = Record.decode(text, self.decode_state)
+        except received.MalformedError as error:
+            return self._keep_record(str(error))
         self._training.core.engine.publish_main_state(record.progress, text)
-        return Record.decode(text, self.decode_state)
+        return sent
+
+    def _keep_record(self, reason: str) -> Record:
+        if not self._has_reported_unsendable:
+            LOGGER.warning(
+                "This worker cannot tell the others about its checkpoints, because their list is "
+                "invalid: %s. The next main process will not know the latest and the best ones.",
+                reason,
+            )
+        self._has_reported_unsendable = True
+        return self._record
 
     def _read(self) -> Record:
         engine = self._training.core.engine

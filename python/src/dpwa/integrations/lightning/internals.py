@@ -357,5 +357,8 @@ def set_logger_version(logger: Logger, version: int | str | None) -> None:
 
 def keeping_csv_file(logger: CSVLogger) -> Patch:
     """Within a block, keeps the first use of ``logger.experiment`` from deleting its file."""
-    experiment_class = sys.modules[type(logger).__module__].ExperimentWriter
+    modules = (sys.modules[kind.__module__] for kind in type(logger).__mro__)
+    experiment_class = next(
+        one.ExperimentWriter for one in modules if "ExperimentWriter" in vars(one)
+    )
     return replaced(experiment_class, "_check_log_dir_exists", lambda _: None)

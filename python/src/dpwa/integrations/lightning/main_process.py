@@ -35,6 +35,10 @@ HISTORY_SECONDS = 1
 # Weights & Biases, it would open a second run.
 FILE_LOGGERS = {"CSVLogger", "TensorBoardLogger"}
 
+# A ModelCheckpoint prefers these metrics to the Trainer's own position when it names a file. With
+# them, a peer could choose the name of another run's checkpoint.
+POSITION_METRICS = {"step", "epoch"}
+
 # The entries in the saved state of a ModelCheckpoint that hold one path each.
 PATH_KEYS = ("best_model_path", "kth_best_model_path", "last_model_path")
 
@@ -78,7 +82,8 @@ class LightningMainProcess(MainProcessRole[State]):
         metrics = self._trainer.callback_metrics
 
         def load_metrics(peer_metrics: dict[Any, Any]) -> None:
-            metrics.update(metrics_in(peer_metrics))
+            numbers = metrics_in(peer_metrics)
+            metrics.update({key: numbers[key] for key in numbers if key not in POSITION_METRICS})
 
         parts = [HistoryPart("The metrics", lambda: dict(metrics), load_metrics)]
         for one in self._trainer.callbacks:
@@ -133,7 +138,7 @@ class LightningMainProcess(MainProcessRole[State]):
             has_own_name = isinstance(internals.logger_version(logger), str)
             if version is not None and not has_own_name and not is_tracker(logger):
                 internals.set_logger_version(logger, version)
-            if type(logger).__name__ == "CSVLogger" and self._trainer.is_global_zero:
+            if "CSVLogger" in package.class_names(logger) and self._trainer.is_global_zero:
                 _append_to_csv(logger)
 
     def _start_progress_bar(self) -> None:

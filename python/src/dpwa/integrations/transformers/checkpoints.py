@@ -10,6 +10,7 @@ import itertools
 import json
 import re
 import shutil
+import time
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +24,9 @@ TRAINER_STATE_FILE = "trainer_state.json"
 # The state of the run is usually stored with the optimizer's. With FSDP it needs this file, because
 # loading a sharded optimizer drops unknown keys.
 RUN_STATE_FILE = "dpwa_state.json"
+
+# An incomplete checkpoint that has got no new file for this long is no longer being written.
+MAX_WRITE_SECONDS = 3600
 
 
 def name_of(step: int) -> str:
@@ -39,6 +43,14 @@ def is_numbered(path: Path) -> bool:
 
 def is_complete(checkpoint: Path) -> bool:
     return (checkpoint / TRAINER_STATE_FILE).exists()
+
+
+def is_being_written(checkpoint: Path) -> bool:
+    try:
+        is_recent = time.time() - checkpoint.stat().st_mtime < MAX_WRITE_SECONDS
+    except OSError:
+        return False
+    return is_recent and not is_complete(checkpoint)
 
 
 def list_checkpoints(folder: str | Path) -> list[Path]:

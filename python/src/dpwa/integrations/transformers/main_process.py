@@ -225,7 +225,7 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         if step > self._latest_step:
             return False
         # The first main process may still be writing its first checkpoint.
-        is_being_written = step == self._latest_step and not checkpoints.is_complete(checkpoint)
+        is_being_written = step == self._latest_step and checkpoints.is_being_written(checkpoint)
         return self._is_folder_of_run or step <= self._resumed_step or is_being_written
 
     def _locate_best(self, state: CheckpointState) -> str | None:
