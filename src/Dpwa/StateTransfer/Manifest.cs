@@ -40,6 +40,14 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
 
     private const int MaxPieceSize = 4 << 20;
 
+    /// <summary>Each piece takes memory. Those below this size are only for simulations, so their number is limited.</summary>
+    private const int MinUsualPieceSize = 64 << 10;
+
+    private const int MaxSmallPieces = 1 << 18;
+
+    /// <summary>The maximum length of a tensor's name, which the layout repeats for each GiB of the tensor.</summary>
+    private const int MaxNameLength = 1024;
+
     /// <summary>Whether the model is a relay's, and no connected worker of its run has a model.</summary>
     public bool IsOrphaned { get; init; }
 
@@ -105,7 +113,9 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
         {
             TensorInfo[] tensors = [.. fields.Tensors.Select(TensorOf)];
             Untrusted.Require(tensors.Sum(tensor => tensor.Elements) <= maxElements);
-            return new ParameterLayout(tensors.SelectMany(ParameterLayout.Split)) { PieceSize = fields.PieceSize };
+            var layout = new ParameterLayout(tensors.SelectMany(ParameterLayout.Split)) { PieceSize = fields.PieceSize };
+            Untrusted.Require(layout.PieceSize >= MinUsualPieceSize || layout.PayloadLength / layout.PieceSize <= MaxSmallPieces);
+            return layout;
         }
         catch (Exception e) when (e is ArgumentException or OverflowException)
         {
@@ -115,6 +125,8 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
 
     private static TensorInfo TensorOf(Schema.Tensor fields)
     {
+        // A safetensors file needs these two names for itself, so a relay could never save such a model.
+        Untrusted.Require(fields.Name is { Length: <= MaxNameLength } and not ("__metadata__" or "dpwa.sha256"));
         Untrusted.Require(fields.Shape.Count <= MaxDimensions && fields.Shape.All(dimension => dimension > 0));
         Untrusted.Require(fields is { Type: not Schema.ElementType.Unspecified, Role: not Schema.TensorRole.Unspecified });
         var type = (ElementType)Untrusted.Known(fields.Type);

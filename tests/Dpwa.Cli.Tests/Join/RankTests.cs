@@ -132,6 +132,16 @@ public sealed class RankTests : VirtualRunTest, IDisposable
     }
 
     [Fact]
+    public void A_relay_opens_no_run_whose_folder_would_block_a_file_of_the_run_without_a_name()
+    {
+        RelayHost relay = StartRelay();
+
+        Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(1, $"{relay.Endpoint.Options.Cluster}.safetensors"))));
+
+        Assert.Empty(relay.Relays);
+    }
+
+    [Fact]
     public void A_machine_waits_while_the_relay_loads_the_model_and_says_so_once()
     {
         var loadTime = TimeSpan.FromMinutes(2);

@@ -17,4 +17,21 @@ public sealed class ManifestTests
         Assert.Equal((2, layout.Fingerprint), (received.Tensors.Length, received.Fingerprint));
         Assert.Equal("embed BF16[152064,4096]", $"{LiveTensor.Of(new ParameterBuffer(received, (_, _) => default)).Single().Stored}");
     }
+
+    [Theory]
+    [InlineData(1025, 1 << 18, 16)]
+    [InlineData(1, 64, 1 << 28)]
+    public void A_short_manifest_that_would_take_much_memory_is_rejected(int nameLength, int pieceSize, long elements) =>
+        Assert.Null(Received(new string('a', nameLength), pieceSize, elements));
+
+    [Theory]
+    [InlineData("__metadata__")]
+    [InlineData("dpwa.sha256")]
+    public void A_tensor_that_no_file_can_hold_is_rejected(string name) => Assert.Null(Received(name, pieceSize: 1 << 18, elements: 16));
+
+    private static Manifest? Received(string name, int pieceSize, long elements)
+    {
+        var layout = new ParameterLayout([new(name, [elements], ElementType.Float32, TensorRole.Parameter)]) { PieceSize = pieceSize };
+        return Manifest.TryDecode(new Manifest(default, Sequence: 0, "", layout, new(default, new([], null, null), [])).Encode());
+    }
 }

@@ -127,7 +127,11 @@ internal sealed class RelayHost : IEndpointOwner
         bool IsAddressed(string name) => NameHash.Of((Endpoint.Options with { Run = name }).Scope) == link.Message.Envelope.Cluster;
 
         if (link.Message.Type == MessageType.RankRequest && RankRequest.TryRead(link, Endpoint.Peers.WorkerCount) is { } request)
-            return IsAddressed(request.Run) ? request.Run : null;
+        {
+            // The folder of such a run would take the place of a file of the run without a name, which could then never be saved.
+            bool isNamedLikeFile = request.Run.StartsWith($"{Endpoint.Options.Cluster}.", StringComparison.OrdinalIgnoreCase);
+            return IsAddressed(request.Run) && !isNamedLikeFile ? request.Run : null;
+        }
 
         // The run without a name is always known.
         return _openRuns.Keys.Append("").FirstOrDefault(IsAddressed) ?? Folder?.Runs.FirstOrDefault(IsAddressed);
