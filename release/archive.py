@@ -57,7 +57,7 @@ def copy_licenses(runtime: str, folder: Path) -> None:
         notices = list((cache / package).glob("*/THIRD-PARTY-NOTICES.TXT"))
         if not notices:
             sys.exit(f"{cache} lacks the package {package}. Build the wheel on this machine first.")
-        shutil.copy(max(notices, key=os.path.getctime), licenses / f"{name}.NOTICE")
+        shutil.copyfile(max(notices, key=os.path.getctime), licenses / f"{name}.NOTICE")
 
 
 def owned_by_root(entry: tarfile.TarInfo) -> tarfile.TarInfo:
