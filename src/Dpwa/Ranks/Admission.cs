@@ -47,13 +47,13 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
     /// <summary>Returns the name of another run that is live on the same relay, or null.</summary>
     public Func<string?> Occupant { get; set; } = static () => null;
 
-    /// <inheritdoc cref="RankLeases.IsLive"/>
+    /// <summary>Whether a machine holds a lease and has not reported its exit, and the run has not ended.</summary>
     public bool IsLive
     {
         get
         {
             lock (_lock)
-                return _leases.IsLive(context.Now);
+                return _leases.IsLive(context.Now) && !_roster.HaveAllExited(context.Now);
         }
     }
 

@@ -68,6 +68,13 @@ internal sealed class Roster(int workers)
         ];
     }
 
+    /// <summary>Returns true if some machines have been heard within the time of a lease, and all of them have exited.</summary>
+    public bool HaveAllExited(TimeSpan now)
+    {
+        Member[] recent = [.. _holders.OfType<Member>().Where(member => now - member.HeardAt < Admission.LeaseTime)];
+        return recent is not [] && recent.All(member => member.State == MachineState.Exited);
+    }
+
     private Member Add(MachineId machine)
     {
         if (_members.Count == workers + SpareEntries)

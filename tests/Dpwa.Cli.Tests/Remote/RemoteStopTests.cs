@@ -18,7 +18,7 @@ public sealed class RemoteStopTests : VirtualRunTest
     [Fact]
     public void The_command_waits_until_each_machine_has_exited()
     {
-        StartRelay();
+        RelayHost relay = StartRelay();
         VirtualMachine first = Joined(1);
         VirtualMachine second = Joined(2);
 
@@ -28,10 +28,12 @@ public sealed class RemoteStopTests : VirtualRunTest
         Assert.Empty(_results);
         Exit(second);
         Assert.False(stopping.IsCompleted);
+        Assert.True(relay.Runs.Single().HasMachines);
         Exit(first);
 
         Assert.True(stopping.IsCompletedSuccessfully);
         Assert.Equal([("w2", true), ("w1", true)], Outcomes());
+        Assert.False(relay.Runs.Single().HasMachines);
     }
 
     [Fact]
