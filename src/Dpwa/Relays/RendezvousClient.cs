@@ -25,9 +25,7 @@ internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress addre
     public const string AnyCaller = "";
 
     /// <summary>The number of handshakes for calls that the workers of a run may have in progress together.</summary>
-    private const int HandshakesOfRun = 64;
-
-    private const int MinHandshakes = 2;
+    private const int HandshakesOfRun = 32;
 
     /// <summary>Has a queue for each handshake that this worker may have in progress.</summary>
     private readonly RequestQueue _handshakes = new(endpoint.Dispatcher, endpoint.Host);
@@ -81,7 +79,7 @@ internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress addre
     /// </summary>
     private async ValueTask<IDuplex> ConnectInTurnAsync(WorkerAddress relay)
     {
-        int queues = Math.Max(MinHandshakes, HandshakesOfRun / (1 + endpoint.Peers.Count));
+        int queues = Math.Max(1, HandshakesOfRun / (1 + endpoint.Peers.Count));
         ulong queue = Interlocked.Increment(ref _calls) % (ulong)queues;
         await _handshakes.WaitForTurnAsync(queue).ConfigureAwait(false);
         try

@@ -69,6 +69,10 @@ internal static class Inside
     public static bool IsSending(DpwaConnection connection) =>
         ((OneWayHost)PartsOf(connection).Model!.Method).Streams.Neighbors!.IsSending(queuedAt: TimeSpan.FromDays(1));
 
+    /// <summary>Returns the number of peers whose packets reach a worker with a one-way method.</summary>
+    public static int SourcesOf(DpwaConnection connection) =>
+        (PartsOf(connection).Model?.Method as OneWayHost)?.Streams.Neighbors?.Sources ?? 0;
+
     /// <summary>Returns true if a trainer is inside of a call; otherwise, false.</summary>
     public static bool IsInUse(DpwaConnection connection) => Volatile.Read(ref InUseOf(GuardOf(connection.Worker))) != 0;
 

@@ -59,7 +59,7 @@ internal abstract class NonBlockingSocket : IDisposable
     /// <summary>Counts this socket from when it is aborted until it is disposed; or null.</summary>
     public AbortedSockets? Aborted { get; init; }
 
-    /// <summary>Whether the connection keeps its send buffer while it has nothing to send.</summary>
+    /// <summary>Whether the connection keeps its buffers while it has nothing to send or to receive.</summary>
     public abstract bool KeepsBuffers { get; }
 
     public bool IsAborted => _isAborted;

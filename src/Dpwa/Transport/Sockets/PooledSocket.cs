@@ -34,7 +34,7 @@ internal sealed class PooledSocket : NonBlockingSocket
         void QueueHandshake() => handshakes.Start(_handshakeTurn!.Resume);
     }
 
-    /// <summary>A relay has thousands of connections, and few of them send at a time.</summary>
+    /// <summary>A relay has thousands of connections, and most of them are idle.</summary>
     public override bool KeepsBuffers => false;
 
     public override bool TrySend(ReadOnlySpan<byte> bytes, out int sent)

@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Net.Sockets;
 using System.Runtime.CompilerServices;
 using Dpwa.Execution;
 
@@ -11,7 +12,7 @@ namespace Dpwa.Transport.Sockets;
 internal sealed class SocketStream(NonBlockingSocket socket) : Stream
 {
     /// <summary>More than TLS adds to the bytes of one write: a header and a tag for each record.</summary>
-    public const int MaxOverhead = 1024;
+    private const int MaxOverhead = 1024;
 
     /// <summary>Guards the buffer, because a read may write too: TLS answers some records itself.</summary>
     private readonly Lock _lock = new();
@@ -97,8 +98,16 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        int count = 0;
-        while (!buffer.IsEmpty && socket.TryReceive(buffer.Span, out count) && count == 0)
+        // SslStream reads zero bytes first, and takes a buffer of 32 KiB once that has completed.
+        if (buffer.IsEmpty)
+        {
+            while (!socket.KeepsBuffers && HasNothingToRead())
+                await _arrival.WaitAsync().ConfigureAwait(false);
+            return 0;
+        }
+
+        int count;
+        while (socket.TryReceive(buffer.Span, out count) && count == 0)
             await _arrival.WaitAsync().ConfigureAwait(false);
         return count;
     }
@@ -132,6 +141,8 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
     public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
 
     public override void SetLength(long value) => throw new NotSupportedException();
+
+    private bool HasNothingToRead() => socket.TryReceive(stackalloc byte[1], out int count, SocketFlags.Peek) && count == 0;
 
     private void Reserve(int count)
     {
