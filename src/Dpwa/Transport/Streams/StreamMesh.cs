@@ -59,11 +59,12 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
     {
         while (IsRunning)
         {
+            bool isDialing = IsDialing();
             foreach (ulong id in endpoint.Peers.Ids.Take(GossipMethods.MaxOneWayWorkers))
-                DialIfMissing(id);
+                DialIfMissing(id, isDialing);
             PeerRecord? relay = endpoint.Peers.Relay?.Record;
             if (relay is not null)
-                DialIfMissing(relay.Id);
+                DialIfMissing(relay.Id, isDialing);
             Abort(link => IsObsolete(link, relay));
             _neighbors.UpdateRoutes();
             await _alarm.WaitAsync(Tick).ConfigureAwait(false);
@@ -110,7 +111,13 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         return endpoint.Peers.Find(link.Peer) is null;
     }
 
-    private void DialIfMissing(ulong id)
+    private bool IsDialing()
+    {
+        lock (_lock)
+            return _notBefore.ContainsValue(WhileDialing);
+    }
+
+    private void DialIfMissing(ulong id, bool isDialingOthers)
     {
         (TimeSpan? sendsSince, bool receives) = _neighbors.StateOf(id);
 
@@ -119,6 +126,10 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         if (sendsSince is not null && !isIncomingOverdue)
             return;
         if (endpoint.Peers.Find(id) is not { HasAddress: true } || endpoint.Peers.Record(id) is not { } peer)
+            return;
+
+        // Calls through a relay take turns. While this worker's are waiting, the peer's probably are too, so its stream is not overdue.
+        if (sendsSince is not null && isDialingOthers && peer.Route == PeerRoute.Relayed)
             return;
         lock (_lock)
         {
