@@ -99,6 +99,8 @@ internal sealed class RelayCommand : DpwaCommand
 
         ValueTask LoadModel(Relay relay)
         {
+            // The runtime would take new memory for this model, and keep that of the closed runs until its next collection.
+            GC.Collect();
             ModelStore.Start(relay, kept.ModelOf(relay.Endpoint.Options.Run), saveInterval);
             return ValueTask.CompletedTask;
         }

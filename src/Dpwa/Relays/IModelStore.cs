@@ -21,6 +21,9 @@ internal interface IModelStore : IEndpointOwner
     /// <summary>Whether workers can train on. If not, they must be refused, and only <c>dpwa pull</c> gets the weights.</summary>
     bool CanContinue => true;
 
+    /// <summary>Completes after the relay has been closed, once no background work refers to the model.</summary>
+    Task Stopped => Task.CompletedTask;
+
     /// <summary>Saves the model for the last time, before the process exits. Returns false if the disk still lacks some of it.</summary>
     bool SaveAndStop();
 

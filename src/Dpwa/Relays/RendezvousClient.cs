@@ -100,9 +100,11 @@ internal sealed class RendezvousClient(RpcEndpoint endpoint, WorkerAddress addre
         IDuplex duplex;
         try
         {
-            // A worker accepts a call at once, because the caller is already waiting.
-            bool isCall = request is CircuitMessage { Peer: not AnyCaller };
-            duplex = await (isCall ? ConnectInTurnAsync(to) : endpoint.Host.ConnectAsync(to)).ConfigureAwait(false);
+            // Only calls take turns. A worker accepts one at once, because the caller is already waiting.
+            if (request is CircuitMessage { Peer: not AnyCaller })
+                duplex = await ConnectInTurnAsync(to).ConfigureAwait(false);
+            else
+                duplex = await endpoint.Host.ConnectAsync(to).ConfigureAwait(false);
         }
         catch (TransportException e)
         {

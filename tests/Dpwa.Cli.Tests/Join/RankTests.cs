@@ -1,7 +1,13 @@
+using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Ranks;
 using Dpwa.Ranks.Client;
+using Dpwa.Relays;
 using Dpwa.Relays.Service;
+using Dpwa.Relays.Store;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Shared;
+using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cli.Tests.Join;
 
@@ -262,6 +268,39 @@ public sealed class RankTests : VirtualRunTest, IDisposable
             Assert.Contains("cannot read the files", Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(2, "a")))).Message);
 
         Assert.True(Assert.Throws<DpwaJoinException>(() => RankOf(Join(Machine(3, "a")))).HasRunEnded);
+    }
+
+    [Theory]
+    [InlineData(false, "b")]
+    [InlineData(true, "a b")]
+    public void A_relay_frees_a_model_that_nobody_uses_before_it_loads_another(bool isStillPulled, string expected)
+    {
+        RelayHost relay = StartRelay(Files, run =>
+        {
+            ModelStore.Start(run, Files.ModelOf(run.Endpoint.Options.Run), AWhile);
+            return ValueTask.CompletedTask;
+        });
+        ModelReader first = Pull(1, "a");
+        if (!isStillPulled)
+            first.Dispose();
+        Cluster.Run(TimeSpan.FromSeconds(0.1));
+
+        using ModelReader second = Pull(2, "b");
+
+        Assert.Equal(expected, string.Join(' ', relay.Runs.Where(run => run.Relay.ModelStore is not null).Select(run => run.Name).Order()));
+
+        ModelReader Pull(int machine, string run)
+        {
+            Directory.CreateDirectory(_folder[run]);
+            File.WriteAllBytes(Files.EndOf(run), []);
+            VirtualHost host = Cluster.StartHost(machine);
+            DpwaOptions options = Options with { Run = run };
+            var self = new RpcEndpoint(new("pull", "", 0), options, new PeerList([]), new Random(1), 0, host, WorkerLog.Of(options));
+            var reader = new ModelReader(self, Relay.Name, options.Timeout, () => host.ConnectAsync(Addresses[Server] with { Name = "" }));
+            _ = Start(() => reader.DescribeAsync().AsTask());
+            Cluster.Run(TimeSpan.FromSeconds(1));
+            return reader;
+        }
     }
 
     private RelayFolder Files => new(_folder.Location, Options.Cluster);

@@ -2,7 +2,6 @@ using Dpwa.Configuration;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Relays;
-using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;

@@ -11,7 +11,6 @@ using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
 using Dpwa.Transport.Streams;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Relays;
 

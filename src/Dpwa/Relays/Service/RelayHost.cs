@@ -147,7 +147,7 @@ internal sealed class RelayHost : IEndpointOwner
         relay.Admission.Occupant = () => LiveRunOtherThan(relay);
         try
         {
-            return new HostedRun(relay, Folder?.EndOf(name), LoadModel ?? (static _ => ValueTask.CompletedTask));
+            return new HostedRun(relay, Folder?.EndOf(name), LoadAsync);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -157,6 +157,26 @@ internal sealed class RelayHost : IEndpointOwner
     }
 
     private string? LiveRunOtherThan(Relay relay) => Runs.FirstOrDefault(run => run.Relay != relay && run.Relay.Admission.IsLive)?.Name;
+
+    /// <summary>Frees the models that nobody uses first. Pulling one run after another would otherwise keep them all in memory.</summary>
+    private async ValueTask LoadAsync(Relay relay)
+    {
+        if (LoadModel is null)
+            return;
+        HostedRun[] unused;
+        lock (_lock)
+        {
+            unused = [.. Runs.Where(HoldsUnusedModel)];
+            Array.ForEach(unused, Close);
+        }
+
+        foreach (HostedRun run in unused)
+            await run.Relay.ModelStore!.Stopped.ConfigureAwait(false);
+        await LoadModel(relay).ConfigureAwait(false);
+    }
+
+    private static bool HoldsUnusedModel(HostedRun run) =>
+        run is { Relay.ModelStore: not null, HasMachines: false, IsBusy: false } && run.Relay.Endpoint.Connections.All().Length == 0;
 
     private void Close(HostedRun run)
     {

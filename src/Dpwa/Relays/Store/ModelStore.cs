@@ -41,6 +41,7 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
     private readonly AnchorFollower _follower = MethodFactory.CreateFollower(endpoint);
     private readonly RefreshSchedule _refresh = new(minPause: interval);
     private readonly RunReports _reports = new();
+    private readonly TaskCompletionSource _stopped = new();
     private volatile ModelCopy? _copy;
 
     /// <summary>The model whose broadcasts are heard.</summary>
@@ -72,6 +73,8 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
     public long FailedSaves { get; private set; }
 
     public bool HasFailedToSave { get => field && HasUnsaved; private set; }
+
+    public Task Stopped => _stopped.Task;
 
     private static ModelOffer NoModel => default;
 
@@ -160,6 +163,10 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
                 _retriesAt = endpoint.Now + endpoint.Deadline;
             }
         }
+
+        _follower.Stop();
+        _copy = null;
+        _stopped.SetResult();
     }
 
     private ValueTask TickAsync()

@@ -61,7 +61,8 @@ public sealed class StrangerTests : IAsyncDisposable
         (_, int port) = Listen(Malformed(), ThreadModel.Dedicated);
         await using var client = new SocketHost(Options, Identities.Member("w1"));
 
-        var error = await Assert.ThrowsAsync<TransportException>(async () => await client.ConnectAsync(new("", "127.0.0.1", port)));
+        TransportException error =
+            await Assert.ThrowsAsync<TransportException>(async () => await client.ConnectAsync(new("", "127.0.0.1", port)));
 
         Assert.Equal(FailureKind.NotAuthenticated, error.Failure.Kind);
     }
