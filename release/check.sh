@@ -36,9 +36,12 @@ archive() {
   local dpwa=(env -u DOTNET_ROOT PATH="$PWD/unpacked/bin" XDG_DATA_HOME="$PWD/data" dpwa) port=$((20000 + RANDOM % 10000))
   "${dpwa[@]}" token --workers 2 "127.0.0.1:$port" > token.txt
   touch relay.log
-  "${dpwa[@]}" relay token.txt --keep runs > relay.log 2>&1 &
+  (ulimit -Sn 512; exec "${dpwa[@]}" relay token.txt --keep runs) > relay.log 2>&1 &
   relay=$!
   until grep -q listens relay.log; do kill -0 "$relay" || { cat relay.log; exit 1; }; sleep 0.2; done
+
+  # Unlike .NET's usual runtime, the compiled one does not raise the limit on open files, so the relay must.
+  if [ -d /proc/self ]; then awk '/open files/ { exit $4 <= 512 }' "/proc/$relay/limits"; fi
 
   # Both commands fail, because no worker has joined. They can only know that from the relay.
   { "${dpwa[@]}" status token.txt 2>&1 || true; } | grep 'No worker .* is running'

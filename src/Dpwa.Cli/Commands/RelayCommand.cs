@@ -74,6 +74,7 @@ internal sealed class RelayCommand : DpwaCommand
         {
             Folder = kept ?? FolderInHome(token),
             LoadModel = kept is null ? null : LoadModel,
+            MaxConnections = RelayNetwork.ReserveConnections(token.Workers),
         };
         await using MetricsServer? metrics = await MetricsServer.StartAsync(host, arguments.GetValue(_metrics), ct);
         Listen(network, port, host);

@@ -514,6 +514,13 @@ internal static partial class LogMessages
     [LoggerMessage(264, LogLevel.Error, "Cannot use {Path}, which says whether the run has ended: {Why}")]
     public static partial void CannotKeepEnd(this ILogger logger, string path, string why);
 
+    [LoggerMessage(
+        265,
+        LogLevel.Warning,
+        "The relay has reached its limit of {Limit} connections, and rejects new ones. If the run has many workers behind NAT, raise the "
+            + "hard limit on open files ('ulimit -Hn'). Otherwise, a machine with the token misbehaves.")]
+    public static partial void TooManyConnections(this ILogger logger, int limit);
+
     [LoggerMessage(157, LogLevel.Information, "This worker has reached the relay at {Address} again.")]
     public static partial void RelayIsBack(this ILogger logger, string address);
 

@@ -1,3 +1,4 @@
+using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Ranks;
@@ -301,6 +302,25 @@ public sealed class RankTests : VirtualRunTest, IDisposable
             Cluster.Run(TimeSpan.FromSeconds(1));
             return reader;
         }
+    }
+
+    [Fact]
+    public void A_relay_at_its_limit_of_connections_keeps_those_that_it_has_and_admits_others_once_they_end()
+    {
+        RelayHost relay = StartRelay(maxConnections: 2);
+        RankOf(Join(_first));
+        VirtualHost hog = Cluster.StartHost(4);
+        using var held = new WorkerQuery(hog, identity: "", Addresses[Server] with { Name = "" }, Options with { TimeProvider = hog });
+        Start(() => held.AskAsync(new RankRequest(RankAction.Probe)));
+        Cluster.Run(AWhile);
+
+        Task<int> joining = Join(_second);
+        Cluster.Run(AWhile);
+        Assert.Equal((false, 2), (joining.IsCompleted, relay.OpenConnections));
+        Assert.NotNull(Assert.Single(_first.LeaseKeeper.Replies).Answer);
+
+        Cluster.Kill(4);
+        Assert.Equal(1, RankOf(joining));
     }
 
     private RelayFolder Files => new(_folder.Location, Options.Cluster);

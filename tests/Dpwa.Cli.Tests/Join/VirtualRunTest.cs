@@ -20,10 +20,15 @@ public abstract class VirtualRunTest
     private protected VirtualMachine Machine(int index, string run = "") =>
         new(Cluster.Host(index) ?? Cluster.StartHost(index), Options with { Run = run }, Addresses[Server] with { Name = "" });
 
-    private protected RelayHost StartRelay(RelayFolder? folder = null, Func<Relay, ValueTask>? load = null)
+    private protected RelayHost StartRelay(RelayFolder? folder = null, Func<Relay, ValueTask>? load = null, int maxConnections = 100)
     {
         VirtualHost host = Cluster.StartHost(Server);
-        var relay = new RelayHost(run => Options with { Run = run }, host) { Folder = folder, LoadModel = load };
+        var relay = new RelayHost(run => Options with { Run = run }, host)
+        {
+            Folder = folder,
+            LoadModel = load,
+            MaxConnections = maxConnections,
+        };
         host.Accept = relay.AcceptedAsync;
         return relay;
     }

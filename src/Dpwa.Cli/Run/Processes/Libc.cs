@@ -33,9 +33,19 @@ internal static partial class Libc
     [LibraryImport("libc", EntryPoint = "sched_setaffinity", SetLastError = true)]
     public static partial int SchedSetAffinity(int thread, nuint bytes, ulong[] mask);
 
+    [LibraryImport("libc", EntryPoint = "getrlimit")]
+    public static partial int GetRLimit(int resource, out ResourceLimit limit);
+
+    [LibraryImport("libc", EntryPoint = "setrlimit")]
+    public static partial int SetRLimit(int resource, in ResourceLimit limit);
+
     [LibraryImport("libc", EntryPoint = "tcgetpgrp")]
     public static partial int ForegroundGroupOf(int descriptor);
 
     [LibraryImport("libc", EntryPoint = "getpgrp")]
     public static partial int OwnGroup();
+
+    /// <summary>The struct <c>rlimit</c>.</summary>
+    [StructLayout(LayoutKind.Sequential)]
+    public readonly record struct ResourceLimit(ulong Soft, ulong Hard);
 }

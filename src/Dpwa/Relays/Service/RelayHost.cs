@@ -46,6 +46,9 @@ internal sealed class RelayHost : IEndpointOwner
     /// <summary>Gives a relay its <see cref="Relay.ModelStore"/>, and may block meanwhile; null if no models are kept.</summary>
     public Func<Relay, ValueTask>? LoadModel { get; init; }
 
+    /// <summary>The limit of <see cref="OpenConnections"/>. Unlike the limits of a run, it covers circuits and waiting calls too.</summary>
+    public int MaxConnections { get; init; } = int.MaxValue;
+
     /// <summary>Accepts the connections, and answers the requests that belong to no run.</summary>
     public RpcEndpoint Endpoint { get; }
 
@@ -70,8 +73,11 @@ internal sealed class RelayHost : IEndpointOwner
     /// <summary>Serves a connection until it ends.</summary>
     public async ValueTask AcceptedAsync(IDuplex duplex)
     {
-        Interlocked.Increment(ref _openConnections);
-        await Endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
+        int count = Interlocked.Increment(ref _openConnections);
+        if (count <= MaxConnections)
+            await Endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
+        else
+            RejectBeyondLimit(duplex);
         Interlocked.Decrement(ref _openConnections);
     }
 
@@ -100,6 +106,13 @@ internal sealed class RelayHost : IEndpointOwner
                     Close(run);
             }
         }
+    }
+
+    private void RejectBeyondLimit(IDuplex duplex)
+    {
+        duplex.Dispose();
+        Endpoint.CountRejection(FailureKind.Busy);
+        Endpoint.Log.Visible.Sometimes("too many connections")?.TooManyConnections(MaxConnections);
     }
 
     private RpcEndpoint? Route(Link link)
