@@ -29,9 +29,12 @@ internal sealed class KeepFolder : IDisposable
     private string OwnerPath => Path.Combine(_path, OwnerFile);
 
     /// <summary>Locks a folder until the result is disposed or this process ends. A missing folder is created.</summary>
-    /// <exception cref="LaunchException">A relay uses the folder, or it cannot be written.</exception>
+    /// <exception cref="LaunchException">A relay uses the folder, it belongs to one run, or it cannot be written.</exception>
     public static KeepFolder Lock(string path, string remedy)
     {
+        string? parent = Path.GetDirectoryName(Path.TrimEndingDirectorySeparator(Path.GetFullPath(path)));
+        if (parent is not null && File.Exists(Path.Combine(parent, OwnerFile)))
+            throw new LaunchException($"'{path}' is the subfolder of a run. Pass the relay's whole folder, '{parent}'.");
         try
         {
             // The file stays empty, so that a relay can start on a full disk.

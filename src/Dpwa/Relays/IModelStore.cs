@@ -24,6 +24,9 @@ internal interface IModelStore : IEndpointOwner
     /// <summary>Completes after the relay has been closed, once no background work refers to the model.</summary>
     Task Stopped => Task.CompletedTask;
 
+    /// <summary>Whether the files of the model were damaged, and no worker has replaced it since.</summary>
+    bool HasLostModel => false;
+
     /// <summary>Saves the model for the last time, before the process exits. Returns false if the disk still lacks some of it.</summary>
     bool SaveAndStop();
 

@@ -77,6 +77,33 @@ public sealed class RotationTests : TokenTest
         Assert.Equal(["lora"], Claim((await DpwaAsync("token", "--rotate", "runs", "--workers", "2", "relay")).OutputText));
     }
 
+    [Fact]
+    public async Task The_subfolder_of_a_run_is_not_taken_for_the_folder_of_a_relay()
+    {
+        KeepRun(NewToken());
+
+        Command rotation = await DpwaAsync("token", "--rotate", "runs/lora/", "--workers", "2", "relay");
+
+        Assert.Equal((2, ""), (rotation.ExitCode, rotation.OutputText));
+        Assert.Contains("is the subfolder of a run", rotation.ErrorText);
+    }
+
+    [Fact]
+    [Slow]
+    public async Task A_run_whose_files_are_all_damaged_does_not_begin_again()
+    {
+        string token = NewToken();
+        KeepRun(token);
+        await using DpwaProcess relay = await StartRelayAsync(token);
+
+        await using DpwaProcess machine = StartReader(token);
+
+        Assert.Equal(2, await machine.ExitCodeAsync());
+        Assert.Contains("files of the run are damaged", machine.ErrorText);
+        Assert.Contains("are damaged", (await DpwaAsync("pull", token, "--run", "lora", "model.safetensors")).ErrorText);
+        Assert.Equal("unreadable", (string?)(await ListAsync(token))["state"]);
+    }
+
     [Theory]
     [InlineData("missing", "does not exist")]
     [InlineData(".", "No relay has used the folder")]
@@ -131,6 +158,11 @@ public sealed class RotationTests : TokenTest
         Assert.Contains("has no runs", (await DpwaAsync("runs", token)).OutputText);
         Assert.Contains("has no run of this name", (await DpwaAsync("pull", token, "--run", "lora", "model.safetensors")).ErrorText);
         await second.Output.FirstAsync(line => line.Contains("Refused the client at 127.0.0.1:"));
+
+        await using DpwaProcess again = StartReader(token);
+        await again.Output.FirstAsync(line => line.Contains("| read "));
+        Assert.Contains("This starts the run 'lora'", again.OutputText);
+        Assert.Contains("This machine runs w1", again.OutputText);
     }
 
     private static IEnumerable<string> SamplesOf(DpwaProcess machine) =>

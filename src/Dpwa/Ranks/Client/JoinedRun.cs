@@ -64,7 +64,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     public JoinState Saved => _saved;
 
     /// <summary>The number of times that earlier launches have started this machine's workers in this run.</summary>
-    public int EarlierStarts { get; }
+    public int EarlierStarts { get; private set; }
 
     /// <inheritdoc cref="RankSearch.HadStarted"/>
     public bool HadStarted { get; private set; }
@@ -225,6 +225,12 @@ internal sealed class JoinedRun : IAsyncDisposable
         }
 
         _saved.Save(saved => saved with { IsFinished = false });
+        if (replies.Any(reply => reply.Answer is { HasStarted: true }))
+            return;
+
+        // The relay's operator has deleted the run, so this is a new one with the same name.
+        _saved.Save(saved => saved with { Leases = [], Addresses = "", Starts = 0, Command = [.. _request.Command] });
+        EarlierStarts = 0;
     }
 
     /// <summary>Answers at this machine's address in the token until its first worker does, so that machines can join meanwhile.</summary>

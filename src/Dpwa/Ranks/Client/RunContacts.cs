@@ -101,7 +101,7 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
             $"{reply.Failure.Text}. Get them with 'dpwa pull', load them in your program, and choose a new name with --run.",
         { IsAway: true } or { Kind: FailureKind.NotReady } => $"""
             {reply.Failure.Text}.
-            - Check that 'dpwa relay' or a worker runs there. If that machine has failed, get a new token with 'dpwa token' on another one.
+            - Check that 'dpwa relay' or a worker runs there. If it was a worker that has failed, run 'dpwa token' on another one.
             - Check that its firewall allows port {reply.From.Port}.
             - If this machine reaches {reply.From.Host} at another address, pass --via. If it is this machine, pass --address {reply.From}.
             """,

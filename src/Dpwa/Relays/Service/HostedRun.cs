@@ -93,6 +93,10 @@ internal sealed class HostedRun : IEndpointOwner
         if (takesPart && Relay.ModelStore is { CanContinue: false })
             throw Refuse(link, CloseReason.OnlyWeights, "only the weights of the run can be read, not its progress");
 
+        // Machines that are still in the run will replace a lost model. A new one would begin at step 0.
+        if ((asksToJoin || asksForModel) && !HasMachines && Relay.ModelStore is { HasLostModel: true })
+            throw Refuse(link, CloseReason.Unreadable, "the relay's files of the run are damaged");
+
         LogDownload(link);
         await Relay.AnswerAsync(link).ConfigureAwait(false);
     }
@@ -169,8 +173,8 @@ internal sealed class HostedRun : IEndpointOwner
     {
         string client = link.Duplex.Identity ?? "";
         bool isPull = client.StartsWith(RelayHost.PullPrefix, StringComparison.Ordinal);
-        bool downloads = link.Message.Type == MessageType.Fetch || (isPull && link.Message.Type == MessageType.CircuitRequest);
-        if (!downloads)
+        bool callsWorker = isPull && link.Message.Type == MessageType.CircuitRequest && HasMachines;
+        if (link.Message.Type != MessageType.Fetch && !callsWorker)
             return;
         string subject = $"{client} {link.Message.Incarnation} {link.Duplex.Source}";
         Log.Once("download", subject)?.ModelIsDownloaded(isPull ? "'dpwa pull'" : UntrustedText.Printable(client), link.Duplex.Remote);

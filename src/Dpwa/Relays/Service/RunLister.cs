@@ -55,6 +55,8 @@ internal static class RunLister
             DescribeModel(listing, file.TryDescribe());
         }
 
+        if (file.IsLost)
+            listing.State = Schema.RunState.Unreadable;
         Schema.RunEnd? end = RunEndFile.TryRead(folder.EndOf(listing.Name));
         if (end is null || listing.State == Schema.RunState.Unreadable)
             return;

@@ -13,6 +13,9 @@ internal sealed class KeptFile(string path)
 
     public bool Exists => File.Exists(Newest) || File.Exists(Previous);
 
+    /// <summary>Whether there have been files, and all of them were found damaged.</summary>
+    public bool IsLost => !Exists && (File.Exists(DamagedPathOf(Newest)) || File.Exists(DamagedPathOf(Previous)));
+
     /// <summary>Reads only the header of the newest file that has a valid one. Returns null if none has. It changes no file.</summary>
     public KeptRun? TryDescribe() => TryDescribe(Newest) ?? TryDescribe(Previous);
 
@@ -38,6 +41,8 @@ internal sealed class KeptFile(string path)
         CheckpointFile.Write(path, LiveTensor.Of(copy.Memory), [run.ToMetadata()], mode: DurableFile.OwnerOnly);
     }
 
+    private static string DamagedPathOf(string path) => $"{path}.damaged";
+
     private static KeptRun? TryDescribe(string path)
     {
         try
@@ -59,7 +64,7 @@ internal sealed class KeptFile(string path)
         }
         catch (DpwaCheckpointException e) when (!e.IsTransient)
         {
-            BestEffort.Run(() => File.Move(path, $"{path}.damaged", overwrite: true));
+            BestEffort.Run(() => File.Move(path, DamagedPathOf(path), overwrite: true));
             throw;
         }
     }

@@ -76,6 +76,8 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
 
     public Task Stopped => _stopped.Task;
 
+    public bool HasLostModel => Held == NoModel && file.IsLost;
+
     private static ModelOffer NoModel => default;
 
     /// <summary>The model in memory; <see cref="NoModel"/> if there is none, or a download is overwriting it.</summary>

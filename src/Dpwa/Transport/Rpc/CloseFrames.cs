@@ -17,7 +17,7 @@ internal static class CloseFrames
     public static TransportException Send(IDuplex client, CloseReason reason, string why)
     {
         client.Post(new CloseFrame(reason, MayRetry: reason == CloseReason.Loading, why).Encode());
-        return new TransportException(new Failure(FailureKind.Closed, why) { CloseReason = reason });
+        return new TransportException(new Failure(FailureKind.Refused, why) { CloseReason = reason });
     }
 
     /// <summary>Answers a message of another protocol version. Returns the exception that ends the connection.</summary>
