@@ -27,7 +27,7 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
 
     private readonly Lock _lock = new();
     private readonly RankLeases _leases = new(context.Peers.WorkerCount, LeaseTime, isNew);
-    private readonly Roster _roster = new(context.Peers.WorkerCount);
+    private readonly Roster _roster = new(context.Peers.WorkerCount, LeaseTime);
 
     /// <summary>The worker processes of the job that was suspended last.</summary>
     private ulong[] _suspendedIncarnations = [];

@@ -9,7 +9,8 @@ namespace Dpwa.Ranks;
 /// nothing has to be stored or withdrawn.
 /// </remarks>
 /// <param name="workers">The world size.</param>
-internal sealed class Roster(int workers)
+/// <param name="leaseTime">The time without a renewal after which a lease expires.</param>
+internal sealed class Roster(int workers, TimeSpan leaseTime)
 {
     /// <summary>The number of machines without a rank that fit in: those that wait for one, and those that have exited.</summary>
     public const int SpareEntries = 256;
@@ -63,7 +64,7 @@ internal sealed class Roster(int workers)
         [
             .. from member in _members.Values
                let silence = now - member.HeardAt
-               where silence < (ranks.Contains(member) ? Memory : Admission.LeaseTime)
+               where silence < (ranks.Contains(member) ? Memory : leaseTime)
                select new RosterEntry(member.Machine, member.State, [.. ranks[member]], silence),
         ];
     }
@@ -71,7 +72,7 @@ internal sealed class Roster(int workers)
     /// <summary>Returns true if some machines have been heard within the time of a lease, and all of them have exited.</summary>
     public bool HaveAllExited(TimeSpan now)
     {
-        Member[] recent = [.. _holders.OfType<Member>().Where(member => now - member.HeardAt < Admission.LeaseTime)];
+        Member[] recent = [.. _holders.OfType<Member>().Where(member => now - member.HeardAt < leaseTime)];
         return recent is not [] && recent.All(member => member.State == MachineState.Exited);
     }
 
