@@ -61,7 +61,7 @@ public sealed class InviteTests : TokenTest
         await killed.ExitCodeAsync();
 
         string[] texts = [.. Directory.GetFiles(Folder.Location, "*", SearchOption.AllDirectories).Select(File.ReadAllText)];
-        JoinToken parsed = JoinToken.Parse(token);
+        var parsed = JoinToken.Parse(token);
         Assert.Contains(texts, text => text.Contains(parsed.Cluster));
         Assert.DoesNotContain(texts, text => text.Contains(parsed.Key) || text.Contains(token));
     }

@@ -250,7 +250,7 @@ public sealed class RankTests : VirtualRunTest, IDisposable
         Cluster.Kill(Server);
         StartRelay(Files, relay => relay.Endpoint.PauseAsync(TimeSpan.FromHours(1)));
 
-        Start(() => _first.LeaseKeeper.ReportEndAsync(RankAction.Complete, _first.Said.Add, default));
+        _ = Start(() => _first.LeaseKeeper.ReportEndAsync(RankAction.Complete, _first.Said.Add, default));
         Cluster.Run(AWhile);
 
         Assert.True(RunEndFile.TryRead(Files.EndOf(""))!.HasCompletedBy);
@@ -311,7 +311,7 @@ public sealed class RankTests : VirtualRunTest, IDisposable
         RankOf(Join(_first));
         VirtualHost hog = Cluster.StartHost(4);
         using var held = new WorkerQuery(hog, identity: "", Addresses[Server] with { Name = "" }, Options with { TimeProvider = hog });
-        Start(() => held.AskAsync(new RankRequest(RankAction.Probe)));
+        _ = Start(() => held.AskAsync(new RankRequest(RankAction.Probe)));
         Cluster.Run(AWhile);
 
         Task<int> joining = Join(_second);

@@ -1,7 +1,6 @@
 using System.Text;
 using Dpwa.Cli.Relaying;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Tests.Shared;
 
 namespace Dpwa.Cli.Tests.Relaying;
 

@@ -2,7 +2,6 @@ using System.Text.Json.Nodes;
 using Dpwa.Cli.Relaying;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Ranks;
-using Dpwa.Tests.Shared;
 
 namespace Dpwa.Cli.Tests.Relaying;
 

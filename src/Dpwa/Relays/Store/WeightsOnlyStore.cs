@@ -1,5 +1,4 @@
 using Dpwa.Membership;
-using Dpwa.StateTransfer;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
 
