@@ -19,7 +19,7 @@ from torch.utils.data import DataLoader
 
 from dpwa._native import abi, received
 from dpwa._worker.core import WorkerCore
-from dpwa.integrations import history
+from dpwa.integrations import files, history
 from dpwa.schedules._transfer import TransferredState
 
 NOT_NAMES = [
@@ -86,6 +86,41 @@ class CallbackState(unittest.TestCase):
             with self.subTest(state), self.assertLogs("dpwa", "WARNING") as logs:
                 self.assertEqual(vars(Careless()), Careless().after_loading(**state))
             self.assertIn(repr([*state]), logs.output[0])
+
+    def test_a_number_keeps_the_type_of_the_own_value(self):
+        for own, peer, expected in (
+            (torch.tensor(torch.inf), 0.5, "tensor(0.5000)"),
+            (torch.tensor(torch.inf), torch.tensor(True), "tensor(1.)"),
+            (1.5, torch.tensor(2), "2.0"),
+            (0, torch.tensor(2), "2"),
+            (0, 0.75, "0.75"),
+        ):
+            careless = Careless()
+            careless.best = own
+            self.assertEqual(expected, repr(careless.after_loading(best=peer)["best"]))
+
+    def test_text_or_a_setting_that_has_changed_in_the_run_is_named_in_the_warning(self):
+        unchanged = dict(folder="out", keep=3, best=torch.nan, stopping_reason_message="Stopped")
+        for change in (dict(folder="finetune"), dict(report="a"), dict(protected=["b"])):
+            with self.subTest(change), self.assertLogs("dpwa", "WARNING") as logs:
+                Careless().after_loading(**unchanged | change)
+            self.assertIn(f": {[*change]}.", logs.output[0])
+        with self.assertLogs("dpwa", "WARNING") as logs:
+            Careless().after_loading(keep=2)
+        self.assertIn("['keep']", logs.output[0])
+
+    def test_a_small_history_cannot_become_millions_of_objects(self):
+        with self.assertRaises(received.MalformedError):
+            received.unpack(received.pack({"The log": [[]] * 3_000_000}))
+
+    @needs("transformers", "accelerate")
+    def test_an_honest_log_with_many_metrics_is_shortened_to_fit(self):
+        from dpwa.integrations.transformers.callbacks import recent_entries
+
+        metrics = {f"rewards/{'long_name_' * 20}{index}": 0.5 for index in range(10)}
+        log = [dict(metrics, step=step) for step in range(5000)]
+        sent = received.pack({"The log": history._encode(recent_entries(log))})
+        self.assertEqual(log[-300:], history._decode(received.unpack(sent)["The log"])[-300:])
 
     def test_metrics_are_numbers_whose_names_are_no_paths(self):
         metrics = {"val/loss": 0.5, "../loss": 0.5, "note": "../thesis", 7: 1, "huge": 10**400}
@@ -198,6 +233,46 @@ class Lightning(TwoMachines):
         self.assertIn("0.125", earlier.read_text())
 
     @markers.slow
+    def test_a_long_ranking_does_not_end_the_rotation(self):
+        (self.folder / "pc").mkdir()
+        self.team(2).run(fit_after_long_ranking, None, None)
+        self.assertEqual(["step=120.ckpt"], os.listdir(self.folder / "pc/out"))
+
+    @markers.slow
+    def test_a_peer_cannot_overrule_the_folder_that_the_program_has_chosen(self):
+        (self.folder / "pc").mkdir()
+        _, folder = self.team(2).run(fit_with_chosen_folder, 7, 3)
+        self.assertEqual(self.folder / "pc/lightning_logs/version_3/best", Path(folder))
+
+    @markers.slow
+    def test_a_peer_cannot_overrule_the_version_that_the_program_has_chosen(self):
+        (self.folder / "pc").mkdir()
+        self.team(2).run(fit_with_version, 7, 3)
+        self.assertEqual(["version_3"], os.listdir(self.folder / "pc/lightning_logs"))
+
+    @markers.slow
+    def test_a_metric_that_is_no_tensor_does_not_crash_the_successor(self):
+        (self.folder / "pc").mkdir()
+        self.team(2).run(fit_after_plain_metric, None, None)
+        self.assertTrue(os.listdir(self.folder / "pc/out"))
+
+    @markers.slow
+    def test_without_the_version_counter_a_metric_of_a_peer_can_name_an_earlier_checkpoint(self):
+        """This is a limitation that SECURITY.md documents."""
+        self.plant("pc/out/val=0.5.ckpt")
+        self.team(2).run(fit_with_metric_in_name, None, None)
+        ((path, content),) = self.planted.items()
+        self.assertNotEqual(content, path.read_bytes())
+
+    @markers.slow
+    def test_a_peer_that_knows_the_stamp_of_an_earlier_checkpoint_can_have_it_deleted(self):
+        """This is a limitation that SECURITY.md documents."""
+        self.plant("pc/out/step=7.ckpt")
+        stamp = files.stamp_of(str(self.folder / "pc/out/step=7.ckpt"))
+        self.team(2).run(fit_after_known_stamp, stamp, stamp)
+        self.assertEqual(["step=120.ckpt"], os.listdir(self.folder / "pc/out"))
+
+    @markers.slow
     def test_whoever_can_write_to_a_shared_folder_can_run_code_through_its_pickles(self):
         """This is a limitation that SECURITY.md documents."""
         self.plant("shared/last.ckpt")
@@ -297,14 +372,70 @@ def fit_after_full_record(me, _):
     fit_in_turn(me, ModelCheckpoint("out", "{step}", "step", mode="max", save_top_k=20, **every))
 
 
+def claim_metric(me, name, value):
+    if not me.rank:
+        lie = received.pack({"The metrics": {"dict": [{"tuple": [name, value]}]}})
+        publish = WorkerCore.publish_state
+        WorkerCore.publish_state = lambda core, *_: publish(core, abi.HISTORY, lie)
+
+
+def fit_after_plain_metric(me, _):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+
+    os.chdir("pc" if me.rank else "rented")
+    claim_metric(me, "val", 0.5)
+    fit_in_turn(me, ModelCheckpoint("out", monitor="val", every_n_train_steps=20))
+
+
+def fit_with_metric_in_name(me, _):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+
+    os.chdir("pc" if me.rank else "rented")
+    claim_metric(me, "val", 0.5)
+    saving = ModelCheckpoint("out", "{val}", every_n_train_steps=20, enable_version_counter=False)
+    fit_in_turn(me, saving)
+
+
+def fit_after_known_stamp(me, stamp):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+
+    os.chdir("pc" if me.rank else "rented")
+    claim(me, record_with([[[None, ["step=7.ckpt", stamp], ["", None], []]], []]))
+    fit_in_turn(me, ModelCheckpoint("out", "{step}", every_n_train_steps=20))
+
+
+def fit_after_long_ranking(me, _):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+
+    os.chdir("pc" if me.rank else "rented")
+    ranking = [[[name, None], 0.0] for name in "abc"]
+    claim(me, record_with([[[None, ["", None], ["", None], ranking]], []]))
+    fit_in_turn(me, ModelCheckpoint("out", "{step}", "step", mode="max", every_n_train_steps=10))
+
+
+def fit_with_version(me, version):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+    from lightning.pytorch.loggers import CSVLogger
+
+    os.chdir("pc" if me.rank else "rented")
+    fit_in_turn(me, ModelCheckpoint(every_n_train_steps=20), [CSVLogger(".", version=version)])
+
+
+def fit_with_chosen_folder(me, version):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+    from lightning.pytorch.loggers import CSVLogger
+
+    os.chdir("pc" if me.rank else "rented")
+    saving = ModelCheckpoint(f"lightning_logs/version_{version}/best", every_n_train_steps=20)
+    fit_in_turn(me, saving, [CSVLogger(".")])
+    return saving.dirpath
+
+
 def fit_after_false_step(me, _):
     from lightning.pytorch.callbacks import ModelCheckpoint
 
     os.chdir("pc" if me.rank else "rented")
-    if not me.rank:
-        lie = received.pack({"The metrics": {"dict": [{"tuple": ["step", {"tensor": [99999]}]}]}})
-        publish = WorkerCore.publish_state
-        WorkerCore.publish_state = lambda core, *_: publish(core, abi.HISTORY, lie)
+    claim_metric(me, "step", {"tensor": [99999]})
     saving = ModelCheckpoint(".", "{step}", every_n_train_steps=20, enable_version_counter=False)
     fit_in_turn(me, saving)
 
@@ -353,6 +484,14 @@ class Trainer(TwoMachines):
         self.assertTrue((self.folder / "pc/out/_earlier-run-1/checkpoint-500").exists())
 
     @markers.slow
+    def test_a_peer_cannot_pass_off_a_checkpoint_with_an_empty_state_as_the_best(self):
+        earlier = self.folder / "pc/out/checkpoint-30"
+        earlier.mkdir(parents=True)
+        (earlier / "trainer_state.json").touch()
+        _, best = self.team(2).run(train_without_saving, None, None)
+        self.assertIsNone(best)
+
+    @markers.slow
     def test_the_largest_step_does_not_crash_the_successor(self):
         (self.folder / "pc").mkdir()
         _, (_, warnings) = self.team(2).run(train_after_step, *[received.MAX_COUNT] * 2)
@@ -366,6 +505,15 @@ def train_after_step(me, step):
     trainer = trainer_of(me, in_turn(me), **BEST, save_total_limit=1)
     trainer.add_callback(callback(on_step_begin=lambda *_: take_over(me, trainer.dpwa)))
     trainer.train()
+
+
+def train_without_saving(me, _):
+    claim(me, record_with(["out", 0, 1e9, 30, 30]))
+    os.chdir("pc" if me.rank else "rented")
+    trainer = trainer_of(me, in_turn(me), max_steps=120, save_strategy="no" if me.rank else "steps")
+    trainer.add_callback(callback(on_step_begin=lambda *_: take_over(me, trainer.dpwa)))
+    trainer.train()
+    return trainer.state.best_model_checkpoint
 
 
 @heard

@@ -16,8 +16,9 @@ import zlib
 from collections.abc import Mapping
 from typing import Any, Callable, TypeVar
 
-# Compressed data can expand a thousandfold. The longest honest state is the Trainer's log.
-MAX_UNPACKED_BYTES = 64 << 20
+# Compressed data can expand a thousandfold, and the objects of its JSON take up to 70 times as much
+# again. The longest honest state is the Trainer's log, which its sender shortens to fit.
+MAX_UNPACKED_BYTES = 4 << 20
 
 # Steps and versions end up in tensors and in JSON, which have no larger exact integers.
 MAX_COUNT = 2**53
@@ -47,7 +48,9 @@ def unpack(text: str | bytes) -> dict[str, Any]:
         data = zlib.decompressobj().decompress(base64.b64decode(text), MAX_UNPACKED_BYTES)
         state = json.loads(data)
     except (ValueError, RecursionError, zlib.error) as error:
-        raise MalformedError("it is not compressed JSON") from error
+        raise MalformedError(
+            f"it is not compressed JSON of up to {MAX_UNPACKED_BYTES} bytes"
+        ) from error
     _require(isinstance(state, dict), state, "an object")
     return state
 

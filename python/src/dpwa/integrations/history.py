@@ -11,7 +11,9 @@ only the numbers from a history, and only for the entries that its own callback 
 
 from __future__ import annotations
 
+import contextlib
 import itertools
+import math
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
@@ -26,6 +28,9 @@ if TYPE_CHECKING:
     from ..training import Training
 
 CONTAINERS: dict[str, type] = {"dict": dict, "list": list, "tuple": tuple, "set": set}
+
+# Lightning's EarlyStopping only shows this text, so its loss is not worth a warning.
+DESCRIPTIONS = {"stopping_reason_message"}
 
 # Stands for an entry that only the peer's state has.
 MISSING = object()
@@ -48,17 +53,20 @@ def callback_part(
 
     def load_numbers(peer_state: dict[Any, Any]) -> None:
         state = dict(save())
-        skipped = []
         for key in peer_state.keys() - received.settings_of(callback):
-            try:
+            with contextlib.suppress(KeyError, MalformedError):
                 state[key] = _with_numbers(state[key], peer_state[key])
-            except (KeyError, MalformedError):
-                skipped.append(key)
+        skipped = [
+            key
+            for key, value in peer_state.items()
+            if key not in DESCRIPTIONS and not _is_same(state.get(key, MISSING), value)
+        ]
         load(state)
         if skipped:
             LOGGER.warning(
                 "%s does not continue these entries of the run's state: %.200a. A worker takes "
-                "only numbers from its peers, and only for entries that its own callback has.",
+                "only numbers from its peers, and only for entries that its own callback has and "
+                "that are no arguments of its constructor.",
                 name,
                 skipped,
             )
@@ -163,8 +171,10 @@ def _with_numbers(own: Any, peer: Any) -> object:  # noqa: ANN401 (a state can h
         if own is MISSING and peer is not None:
             raise MalformedError("it has text")
         return None if is_unset else own
-    if _is_number(peer) and (is_unset or _is_number(own)):
+    if _is_number(peer) and is_unset:
         return peer
+    if _is_number(peer) and _is_number(own):
+        return _number_like(own, peer)
     if type(peer) not in CONTAINERS.values() or not (is_unset or type(own) is type(peer)):
         raise MalformedError("it has another type")
 
@@ -175,6 +185,28 @@ def _with_numbers(own: Any, peer: Any) -> object:  # noqa: ANN401 (a state can h
         raise MalformedError("it would remove more than numbers")
     counterparts = itertools.chain(own_items, itertools.repeat(MISSING))
     return type(peer)(map(_with_numbers, counterparts, peer))
+
+
+def _number_like(own: object, peer: float | torch.Tensor) -> object:
+    """Returns a tensor for a tensor and a float for a float, because the callback relies on that.
+
+    An integer can become a float, because a sum or a best score often begins as 0.
+    """
+    value = peer.item() if isinstance(peer, torch.Tensor) else peer
+    if isinstance(own, torch.Tensor):
+        return torch.tensor(value, dtype=torch.result_type(own, value), device=own.device)
+    return float(value) if isinstance(own, float) else value
+
+
+def _is_same(own: Any, peer: Any) -> bool:  # noqa: ANN401 (a state can hold anything)
+    """Compares two values of a state. Unlike ``==``, it takes NaN for equal to itself."""
+    if isinstance(peer, dict) and isinstance(own, dict):
+        return own.keys() == peer.keys() and all(_is_same(own[key], peer[key]) for key in peer)
+    if isinstance(peer, (list, tuple)) and isinstance(own, type(peer)):
+        return len(own) == len(peer) and all(map(_is_same, own, peer))
+    if _is_number(peer) and _is_number(own) and math.isnan(peer):
+        return math.isnan(own)
+    return bool(own == peer)
 
 
 def _dict_with_numbers(own: dict[Any, Any], peer: dict[Any, Any]) -> dict[Any, Any]:

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Callable, Generic, NamedTuple, TypeVar, cast
 
 from .._native import received
 from .._native.engine import LOGGER, tell
-from .files import exists, stamp_of
+from .files import exists, has_stamp, stamp_of
 
 if TYPE_CHECKING:
     from .session import Session
@@ -216,7 +216,7 @@ class MainProcessRole(abc.ABC, Generic[State]):
             # Its write had not ended when it was published.
             is_complete = self._belongs_to_run(path) and stamp_of(path) is not None
             return is_complete or path in self._written
-        if origin.stamp == stamp_of(path):
+        if has_stamp(path, origin.stamp):
             return True
         # An asynchronous write or a callback may have changed this worker's file after its stamp.
         return path in self._written and exists(path)

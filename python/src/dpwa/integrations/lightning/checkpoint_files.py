@@ -15,7 +15,7 @@ import torch
 
 from ..._native import received
 from .. import files
-from . import internals
+from . import internals, logger_versions
 
 if TYPE_CHECKING:
     from lightning.pytorch import Trainer
@@ -79,6 +79,11 @@ class CheckpointFiles:
         self._adopted_stamps: dict[str, int | None] = {}
         #: After a resume, the best checkpoint may be in another folder.
         self._resumed_best = callback.best_model_path
+        #: A folder or a version that the program has chosen stays, whatever a peer says.
+        self._has_default_folder = (
+            logger_versions.is_automatic(trainer.logger)
+            and internals.logger_version(trainer.logger) == self._version_of_folder()
+        )
 
     @property
     def _folder(self) -> str:
@@ -135,7 +140,9 @@ class CheckpointFiles:
         ``logs/version_1/checkpoints`` becomes ``logs/version_0/checkpoints`` if the earlier main
         process had version 0. Any other folder stays as it is.
         """
-        if listed.version is None or self._version_of_folder() in (None, listed.version):
+        if not self._has_default_folder or listed.version is None:
+            return None
+        if self._version_of_folder() in (None, listed.version):
             return None
         own_version, name = os.path.split(self._folder)
         folder = os.path.join(os.path.dirname(own_version), f"version_{listed.version}", name)
@@ -194,12 +201,15 @@ class CheckpointFiles:
 
     def adopt(self, listed: FileList, paths: dict[str, str]) -> None:
         """Gives the callback a list, whose names :meth:`locate` has turned into ``paths``."""
+        callback = self._callback
         ranking = [(file, score) for file, score in listed.ranking if file.name]
+        if callback.save_top_k >= 0:
+            # Lightning deletes a file only while the ranking has exactly this length.
+            ranking = ranking[: callback.save_top_k]
         scores = {paths[file.name]: torch.tensor(float(score)) for file, score in ranking}
         named = (listed.best, listed.last, *(file for file, _ in ranking))
         self._adopted_stamps = {paths[file.name]: file.stamp for file in named}
 
-        callback = self._callback
         callback.best_model_path = paths[listed.best.name]
         callback.last_model_path = paths[listed.last.name]
         callback.best_k_models = scores

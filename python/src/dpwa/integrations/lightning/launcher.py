@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Callable, Protocol
 from ..._native.engine import ConfigurationError
 from ...islands._group import current_island
 from ..session import Session
-from . import internals, package
+from . import internals, logger_versions, package
 from .fit import Fit
 from .hooks import Recipient, call_hook
 
@@ -65,6 +65,7 @@ class Launcher:
         self, function: Callable[..., object], *args: Any, trainer: Trainer, **kwargs: Any
     ) -> object:
         internals.require_trainer_members(trainer)
+        logger_versions.note_before_use(trainer.loggers)
         self._session.vanished_checkpoint = None
         with contextlib.ExitStack() as patches:
             self._patch(trainer, patches)

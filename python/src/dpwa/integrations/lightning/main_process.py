@@ -14,12 +14,14 @@ import os
 import time
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
+import torch
+
 from ..._native import received
 from ..files import is_url
 from ..history import History, HistoryPart, callback_part, metrics_in
 from ..main_process import MainProcessRole
 from ..session import Session
-from . import internals, package
+from . import internals, logger_versions, package
 from .checkpoint_files import CheckpointFiles, FileList
 
 if TYPE_CHECKING:
@@ -82,8 +84,9 @@ class LightningMainProcess(MainProcessRole[State]):
         metrics = self._trainer.callback_metrics
 
         def load_metrics(peer_metrics: dict[Any, Any]) -> None:
-            numbers = metrics_in(peer_metrics)
-            metrics.update({key: numbers[key] for key in numbers if key not in POSITION_METRICS})
+            for key, value in metrics_in(peer_metrics).items():
+                if key not in POSITION_METRICS:
+                    metrics[key] = torch.as_tensor(value)  # the callbacks expect tensors
 
         parts = [HistoryPart("The metrics", lambda: dict(metrics), load_metrics)]
         for one in self._trainer.callbacks:
@@ -134,9 +137,9 @@ class LightningMainProcess(MainProcessRole[State]):
     def _continue_logs(self, versions: list[int | None]) -> None:
         """Makes the loggers write to the first main process's folders, not to a new version."""
         for logger, version in zip(self._trainer.loggers, versions):
-            # A version that is text names a folder or a tracker's run, which a peer may not choose.
-            has_own_name = isinstance(internals.logger_version(logger), str)
-            if version is not None and not has_own_name and not is_tracker(logger):
+            # A peer may neither overrule the program, nor choose the run of a tracker.
+            may_change = logger_versions.is_automatic(logger) and not is_tracker(logger)
+            if version is not None and may_change:
                 internals.set_logger_version(logger, version)
             if "CSVLogger" in package.class_names(logger) and self._trainer.is_global_zero:
                 _append_to_csv(logger)

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterable
 from typing import Any
 
 from transformers import EarlyStoppingCallback
 from transformers.trainer_callback import ExportableState, TrainerCallback, TrainerState
 
+from ..._native import received
 from ..history import History, HistoryPart, callback_part, metrics_in
 from ..session import LoopEnd, Session
 
-# A worker that joins late gets this many log entries, or all if it can read the last checkpoint.
+# A worker that joins late gets at most this much of the log, or all if it can read the last
+# checkpoint. The encoding makes the text of an entry almost twice as long, and the callbacks need
+# room too.
 MAX_LOG_ENTRIES = 10_000
+MAX_LOG_CHARACTERS = received.MAX_UNPACKED_BYTES // 3
 
 # Publishing costs time in proportion to the log. Waiting until that has grown by this factor keeps
 # the cost of an entry constant.
@@ -65,7 +70,7 @@ class TrainerHistory(History):
             self.publish()
 
     def _recent_log(self) -> list[dict[str, Any]]:
-        return self._state.log_history[-MAX_LOG_ENTRIES:]
+        return recent_entries(self._state.log_history)
 
     def _extend_log(self, log: list[dict[str, Any]]) -> None:
         """Adds a peer's entries between this worker's checkpoint and the step at which it joins."""
@@ -74,6 +79,14 @@ class TrainerHistory(History):
         self._state.log_history += [
             entry for entry in entries if last_step < entry["step"] <= self._session.step
         ]
+
+
+def recent_entries(log: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Returns the end of a log, as far as a peer accepts it."""
+    newest_first = log[-MAX_LOG_ENTRIES:][::-1]
+    lengths = itertools.accumulate(len(ascii(entry)) for entry in newest_first)
+    count = sum(length <= MAX_LOG_CHARACTERS for length in lengths)
+    return newest_first[:count][::-1]
 
 
 def _as_json(entry: dict[str, Any]) -> dict[str, float]:
