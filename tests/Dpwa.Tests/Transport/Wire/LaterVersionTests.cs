@@ -108,6 +108,7 @@ public class LaterVersionTests
         MessageType.Offer => Offer.Read(call, new Ledger()),
         MessageType.Acceptance => Acceptance.Read(call, new Ledger()),
         MessageType.Ping => Ping.Read(call),
+        MessageType.RosterRequest => RosterRequest.Read(call),
         MessageType.Pong => Pong.Read(call),
         MessageType.StreamRequest => StreamRequest.Read(call),
         MessageType.StatusRequest => StatusRequest.Read(call),
