@@ -48,6 +48,21 @@ internal sealed class HostedRun : IEndpointOwner
         Unreadable,
     }
 
+    private enum Purpose
+    {
+        /// <summary>A machine asks whether it can join, or for a rank.</summary>
+        Join,
+
+        /// <summary>Any request of a worker.</summary>
+        Train,
+
+        /// <summary>A tool downloads the model, or reports something that is stored with it.</summary>
+        UseModel,
+
+        /// <summary>The request needs no model. A machine that is in the run must keep its rank, and be able to report the end.</summary>
+        Other,
+    }
+
     public Relay Relay { get; }
 
     public string Name => Relay.Endpoint.Options.Run;
@@ -76,26 +91,20 @@ internal sealed class HostedRun : IEndpointOwner
 
     public async ValueTask AnswerAsync(Link link)
     {
-        RankRequest? rankRequest = RankRequestOf(link);
-
-        // Renewals and reports need no model. A machine that is in the run must keep its rank, and be able to report the end.
-        bool asksToJoin = rankRequest is { Action: RankAction.Probe or RankAction.Acquire, HasExited: false };
-        if (asksToJoin)
-            RefuseIfEnded(link);
-
-        // A machine that is refused because of another run must not make the relay hold two models.
-        bool isTurnedAway = asksToJoin && !Relay.Admission.IsLive && Relay.Admission.Occupant() is not null;
-        bool takesPart = link.Record is not null || (asksToJoin && !isTurnedAway);
-        bool asksForModel = link.Message.Type is MessageType.ManifestRequest or MessageType.Ping or MessageType.Fetch;
-        bool isStoredWithModel = rankRequest?.Action == RankAction.Interrupt;
-        if (takesPart || asksForModel || isStoredWithModel)
-            await RequireModelAsync(link).ConfigureAwait(false);
-        if (takesPart && Relay.ModelStore is { CanContinue: false })
-            throw Refuse(link, CloseReason.OnlyWeights, "only the weights of the run can be read, not its progress");
-
-        // Machines that are still in the run will replace a lost model. A new one would begin at step 0.
-        if ((asksToJoin || asksForModel) && !HasMachines && Relay.ModelStore is { HasLostModel: true })
-            throw Refuse(link, CloseReason.Unreadable, "the relay's files of the run are damaged");
+        switch (PurposeOf(link))
+        {
+            case Purpose.Join:
+                await CheckJoinAsync(link).ConfigureAwait(false);
+                break;
+            case Purpose.Train:
+                await RequireModelAsync(link).ConfigureAwait(false);
+                RefuseIfOnlyWeights(link);
+                break;
+            case Purpose.UseModel:
+                await RequireModelAsync(link).ConfigureAwait(false);
+                RefuseIfModelIsLost(link);
+                break;
+        }
 
         LogDownload(link);
         await Relay.AnswerAsync(link).ConfigureAwait(false);
@@ -104,11 +113,54 @@ internal sealed class HostedRun : IEndpointOwner
     /// <summary>Writes the end of the run, if an earlier attempt has failed. Returns false if the disk still lacks it.</summary>
     public bool TrySaveEnd() => _endFile?.TrySave() ?? true;
 
-    /// <summary>Returns the request for a rank that has just arrived on a link; null for any other message.</summary>
-    private RankRequest? RankRequestOf(Link link) =>
-        link.Message.Type == MessageType.RankRequest ? RankRequest.TryRead(link, Relay.Endpoint.Peers.WorkerCount) : null;
+    private static Purpose PurposeOf(RankRequest? request)
+    {
+        // The last request of a machine is a probe that only tells the roster.
+        if (request is null or { HasExited: true, Action: RankAction.Probe })
+            return Purpose.Other;
+        return request.Value.Action switch
+        {
+            RankAction.Probe or RankAction.Acquire => Purpose.Join,
+            RankAction.Interrupt => Purpose.UseModel,
+            _ => Purpose.Other,
+        };
+    }
 
     private static Exception Refuse(Link link, CloseReason reason, string why) => CloseFrames.Send(link.Duplex, reason, why);
+
+    private Purpose PurposeOf(Link link)
+    {
+        if (link.Message.Type == MessageType.RankRequest)
+            return PurposeOf(RankRequest.TryRead(link, Relay.Endpoint.Peers.WorkerCount));
+        if (link.Record is not null)
+            return Purpose.Train;
+        return link.Message.Type is MessageType.ManifestRequest or MessageType.Ping or MessageType.Fetch ? Purpose.UseModel : Purpose.Other;
+    }
+
+    private async ValueTask CheckJoinAsync(Link link)
+    {
+        RefuseIfEnded(link);
+
+        // The admission will turn this machine away because of another run. That must not make the relay hold two models.
+        if (!Relay.Admission.IsLive && Relay.Admission.Occupant() is not null)
+            return;
+        await RequireModelAsync(link).ConfigureAwait(false);
+        RefuseIfOnlyWeights(link);
+        RefuseIfModelIsLost(link);
+    }
+
+    private void RefuseIfOnlyWeights(Link link)
+    {
+        if (Relay.ModelStore is { CanContinue: false })
+            throw Refuse(link, CloseReason.OnlyWeights, "only the weights of the run can be read, not its progress");
+    }
+
+    /// <summary>Machines that are still in the run will replace a lost model. Without them, a new one would begin at step 0.</summary>
+    private void RefuseIfModelIsLost(Link link)
+    {
+        if (Relay.ModelStore is { HasLostModel: true } && !HasMachines)
+            throw Refuse(link, CloseReason.Unreadable, "the relay's files of the run are damaged");
+    }
 
     private void RefuseIfEnded(Link link)
     {
