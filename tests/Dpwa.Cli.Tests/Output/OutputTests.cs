@@ -52,8 +52,7 @@ public sealed partial class OutputTests : CommandTest
 
         Assert.Contains(check.Output.All, line =>
             line.StartsWith(config, StringComparison.Ordinal)
-            && line.EndsWith(
-                "or the worker runs a different version of Dpwa or has reached its connection limit.", StringComparison.Ordinal)
+            && line.EndsWith("or the worker has reached its connection limit.", StringComparison.Ordinal)
         );
     }
 

@@ -38,13 +38,13 @@ public class FailureMessageTests
     };
 
     /// <summary>
-    /// The kinds that no single answer can cause, and <see cref="FailureKind.NothingNewer"/>, which
-    /// concerns all peers together.
+    /// The kinds that no single answer can cause, <see cref="FailureKind.NothingNewer"/>, which concerns all peers together, and
+    /// <see cref="FailureKind.Refused"/>, which only a relay sends.
     /// </summary>
     private static readonly FailureKind[] OnTheirOwn =
     [
         FailureKind.None, FailureKind.Unreachable, FailureKind.ConnectTimedOut, FailureKind.NotShared, FailureKind.OtherModel,
-        FailureKind.NothingNewer, FailureKind.NoRoute, FailureKind.OtherMethod,
+        FailureKind.NothingNewer, FailureKind.NoRoute, FailureKind.OtherMethod, FailureKind.Refused,
     ];
 
     public static TheoryData<FailureKind> Kinds => [.. Enum.GetValues<FailureKind>().Except(OnTheirOwn)];
