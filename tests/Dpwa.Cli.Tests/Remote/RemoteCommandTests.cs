@@ -78,7 +78,10 @@ public sealed class RemoteCommandTests : TokenTest
         Assert.Equal(0, status.ExitCode);
         Assert.Contains("2 of 3 workers running", status.OutputText);
         Assert.DoesNotContain("not running", status.OutputText);
-        Command top = await DpwaAsync(["top", .. run, "--timeout", "60", "--rounds", "1", "--json"]);
+
+        // If the real standard output is a pipe, this command writes to it directly.
+        await using DpwaProcess top =
+            await DpwaProcess.RunAsync(Folder.Location, ["top", .. run, "--timeout", "60", "--rounds", "1", "--json"]);
         JsonArray workers = JsonNode.Parse(top.OutputText)!["workers"]!.AsArray();
         Assert.Equal(2, workers.Count(worker => (string?)worker!["machine"] == Environment.MachineName));
 
