@@ -28,6 +28,10 @@ internal static class AddressList
     public static IReadOnlyList<WorkerAddress>? TryDecode(ReadOnlySpan<byte> bytes, int workers) =>
         Protobuf.TryDecode(bytes, Schema.AddressList.Parser, list => From(list, workers));
 
+    /// <summary>Does the same for a list that was stored as text.</summary>
+    public static IReadOnlyList<WorkerAddress>? TryDecodeBase64(string text, int workers) =>
+        Protobuf.TryDecodeBase64(text, Schema.AddressList.Parser, list => From(list, workers));
+
     private static List<WorkerAddress> From(Schema.AddressList list, int workers)
     {
         HashSet<string> names = [];

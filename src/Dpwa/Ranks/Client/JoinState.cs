@@ -18,7 +18,7 @@ internal sealed record JoinRecord(string Cluster, int Workers, string Logs, bool
     /// <summary>The port of the first of them; 0 if it has none yet.</summary>
     public int Port { get; init; }
 
-    /// <summary>The last known addresses of the workers, as they tell them to each other.</summary>
+    /// <summary>The last known addresses of the workers, as they tell them to each other, in base64.</summary>
     public string Addresses { get; init; } = "";
 
     /// <summary>The program and its arguments with which this machine joined the run.</summary>

@@ -1,4 +1,3 @@
-using System.Text;
 using Dpwa.Configuration;
 using Dpwa.Discovery;
 using Dpwa.Hosting;
@@ -87,7 +86,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     public Task<string> Stopped => _contacts.Stopped;
 
     private IEnumerable<WorkerAddress> KnownPeers =>
-        AddressList.TryDecode(Encoding.UTF8.GetBytes(_saved.Record.Addresses), _request.Token.Workers) ?? [];
+        AddressList.TryDecodeBase64(_saved.Record.Addresses, _request.Token.Workers) ?? [];
 
     /// <summary>The options with all addresses that are known. Two machines behind routers may have the same one.</summary>
     public DpwaOptions Options => _settings with
@@ -288,7 +287,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     {
         IEnumerable<WorkerAddress?> others = peers.Where(peer => !Names.Contains(peer.Name))
             .Select(peer => HostAndPort.TryParse(peer.Endpoint)?.Of(new(peer.Name, "", 0)));
-        string addresses = Encoding.UTF8.GetString(AddressList.Encode(others.OfType<WorkerAddress>()));
+        string addresses = Convert.ToBase64String(AddressList.Encode(others.OfType<WorkerAddress>()));
         bool isRecent = TimeProvider.System.GetUtcNow().UtcDateTime - Directory.GetLastWriteTimeUtc(_saved.Folder) < RefreshEvery;
         if (addresses == _saved.Record.Addresses && isRecent)
             return;
