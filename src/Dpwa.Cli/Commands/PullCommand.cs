@@ -12,7 +12,6 @@ using Dpwa.Relays.Store;
 using Dpwa.StateTransfer;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
-using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
 using Spectre.Console;
 
@@ -59,7 +58,7 @@ internal sealed class PullCommand : DpwaCommand
         Writable.Require(path);
 
         var options = new DpwaOptions { Cluster = token.Cluster, Run = arguments.GetValue(_run) ?? "", Timeout = TimeSpan.FromSeconds(10) };
-        await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, name));
+        await using var host = new SocketHost(options, token.Mint(name));
         var ownAddress = new WorkerAddress(name, Host: "", Port: 0);
         var self = new RpcEndpoint(ownAddress, options, new PeerList([]), new Random(), incarnation: 0, host, WorkerLog.Of(options));
         return await PullAsync(self, token, path);
@@ -118,9 +117,7 @@ internal sealed class PullCommand : DpwaCommand
             }
             catch (TransportException e)
             {
-                why ??= e.Failure.IsAway
-                    ? $"{e.Failure.Text}. Check that 'dpwa relay' or a worker runs there."
-                    : RunContacts.Explain(new(address, null, e.Failure));
+                why ??= RunContacts.ExplainToTool(address, e.Failure);
             }
         }
 

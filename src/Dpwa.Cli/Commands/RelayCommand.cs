@@ -68,7 +68,7 @@ internal sealed class RelayCommand : DpwaCommand
         using var log = new RelayLog(Console.Out);
         using IDisposable housekeeping = Housekeeping.Start();
         using var quit = new Quit(readsKeys: false, ct);
-        WorkerIdentity identity = ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, Relay.Name);
+        WorkerIdentity identity = token.Mint(Relay.Name);
         await using SocketHost network = RelayNetwork.Start(OptionsOf(""), identity);
         var host = new RelayHost(OptionsOf, network)
         {

@@ -6,7 +6,6 @@ using Dpwa.Hosting;
 using Dpwa.Ranks;
 using Dpwa.Ranks.Client;
 using Dpwa.Transport;
-using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Commands;
@@ -41,7 +40,7 @@ internal sealed class RunsCommand : DpwaCommand
     {
         const string name = WorkerAddress.Operator;
         var options = new DpwaOptions { Cluster = token.Cluster, Timeout = TimeSpan.FromSeconds(10) };
-        await using var host = new SocketHost(options, ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, name));
+        await using var host = new SocketHost(options, token.Mint(name));
         (WorkerAddress, Schema.RunList)? withoutModels = null;
         string? why = null;
         foreach (WorkerAddress address in token.Addresses)

@@ -50,7 +50,7 @@ internal sealed class RelayReport(RelayHost host, RelayLog log)
         log.Say($"The run {outcome}. Machines that join from now on exit without training.", run.Name);
     }
 
-    /// <summary>What the log has said about a run.</summary>
+    /// <summary>The logged state of a run.</summary>
     private sealed class Reported
     {
         /// <summary>The address of each connected worker.</summary>

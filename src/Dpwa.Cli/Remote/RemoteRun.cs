@@ -45,17 +45,14 @@ internal sealed class RemoteRun(Operator me, IReadOnlyList<WorkerAddress> addres
             Discovery = new() { Gossip = token.Workers },
             Timeout = timeout,
         };
-        WorkerIdentity identity = ClusterKey.Parse(path: null, token.Key).Mint(token.Cluster, WorkerAddress.Operator);
+        WorkerIdentity identity = token.Mint(WorkerAddress.Operator);
         var run = new RemoteRun(new Operator(new SocketHost(options, identity), identity.Name, options), token.Addresses);
         await run.UpdateAsync(RosterRequest.OnlyAsks, ct);
         if (run._sources.Any(source => source.IsReachable)) return run;
 
         run.Dispose();
         RosterSource first = run._sources[0];
-        string why = first.Failure.IsAway
-            ? $"{first.Failure.Text}. Check that 'dpwa relay' or a worker runs there."
-            : RunContacts.Explain(new RankReply(first.Address, Answer: null, first.Failure));
-        throw new LaunchException($"Cannot reach {run.Name}: {why}");
+        throw new LaunchException($"Cannot reach {run.Name}: {RunContacts.ExplainToTool(first.Address, first.Failure)}");
     }
 
     /// <summary>Sends a request to all addresses, and updates <see cref="Machines"/>.</summary>

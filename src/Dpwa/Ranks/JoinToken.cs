@@ -85,6 +85,9 @@ internal sealed class JoinToken(byte[] key, int workers, IReadOnlyList<WorkerAdd
     /// <summary>Returns this token for the runs of an existing cluster; null if the name is not that of a token's cluster.</summary>
     public JoinToken? ForCluster(string name) => IsCluster(name) ? new JoinToken(key, workers, addresses) { Cluster = name } : null;
 
+    /// <summary>Creates the certificate with which a relay or a tool authenticates under a name. The key stays in memory.</summary>
+    public WorkerIdentity Mint(string name) => ClusterKey.Parse(path: null, Key).Mint(Cluster, name);
+
     /// <summary>Reads an untrusted token. White space is ignored, because mail and chat programs break long lines.</summary>
     /// <exception cref="DpwaConfigurationException">The text is no token, or a damaged one. The message does not repeat it.</exception>
     public static JoinToken Parse(string text)

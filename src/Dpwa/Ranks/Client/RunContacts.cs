@@ -112,6 +112,11 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
         _ => $"{reply.Failure.Sentence}.",
     };
 
+    /// <summary>Like <see cref="Explain"/>, for a command such as <c>dpwa pull</c>, which lacks the options of a joining machine.</summary>
+    public static string ExplainToTool(WorkerAddress address, Failure failure) => failure.IsAway
+        ? $"{failure.Text}. Check that 'dpwa relay' or a worker runs there."
+        : Explain(new RankReply(address, Answer: null, failure));
+
     private static string DescribeEnd(RankReply reply, string name)
     {
         const string chooseName = "choose a new name with --run or the option 'run'";

@@ -26,12 +26,10 @@ internal readonly record struct CloseFrame(CloseReason Reason, bool MayRetry, st
     /// <summary>The protocol version of the sender.</summary>
     public byte Version { get; init; } = Envelope.CurrentVersion;
 
-    private static ReadOnlySpan<byte> Magic => "DPWA"u8;
-
     /// <summary>Reads untrusted bytes, at least <see cref="Size"/> of them. Returns null if they are another kind of message.</summary>
     public static CloseFrame? TryRead(ReadOnlySpan<byte> bytes)
     {
-        if (bytes[MarkerOffset] != Marker || !bytes.StartsWith(Magic))
+        if (bytes[MarkerOffset] != Marker || !bytes.StartsWith(Envelope.Magic))
             return null;
         string detail = Encoding.UTF8.GetString(bytes[DetailOffset..Size]).TrimEnd('\0');
         return new CloseFrame((CloseReason)bytes[ReasonOffset], MayRetry: bytes[RetryOffset] != 0, detail)
@@ -44,7 +42,7 @@ internal readonly record struct CloseFrame(CloseReason Reason, bool MayRetry, st
     public byte[] Encode()
     {
         byte[] bytes = new byte[Size];
-        Magic.CopyTo(bytes);
+        Envelope.Magic.CopyTo(bytes);
         bytes[VersionOffset] = Version;
         bytes[MarkerOffset] = Marker;
         bytes[ReasonOffset] = (byte)Reason;

@@ -27,7 +27,8 @@ internal readonly record struct Envelope
     private const int FieldsOffset = 5;
     private const int ChecksumOffset = Size - ChecksumSize;
 
-    private static ReadOnlySpan<byte> Magic => "DPWA"u8;
+    /// <summary>The first bytes of every message, in all versions.</summary>
+    public static ReadOnlySpan<byte> Magic => "DPWA"u8;
 
     public MessageType Type { get; init; }
 
