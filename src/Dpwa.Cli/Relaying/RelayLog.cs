@@ -87,8 +87,8 @@ internal sealed class RelayLog : IDisposable
         public override void Log<TState>(
             LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
         {
-            // Clients without the key are not worth a line on an open port, and RelayReport tells who has left.
-            if (eventId.Name is nameof(LogMessages.ClientRejected) or nameof(LogMessages.PeerLeft)) return;
+            // RelayReport tells who has left.
+            if (eventId.Name is nameof(LogMessages.PeerLeft)) return;
             string text = $"{formatter(state, exception)}{exception}";
             log.Say(logLevel >= LogLevel.Error ? Ansi.OnOutput.Colour(text, Ansi.Red) : text, run);
         }

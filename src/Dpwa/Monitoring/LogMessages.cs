@@ -46,7 +46,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         13,
         LogLevel.Warning,
-        "This worker rejected a connection from {Client} ({Kind}): {Text}. Further rejections of this kind are not logged.")]
+        "Rejected a connection from {Client} ({Kind}): {Text}. Further rejections of this kind are not logged.")]
     public static partial void ClientRejected(this ILogger logger, string client, FailureKind kind, string text);
 
     [LoggerMessage(14, LogLevel.Warning, "This worker cannot average with its peers: {Text}. This is logged only once.")]

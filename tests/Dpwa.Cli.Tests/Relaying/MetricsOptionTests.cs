@@ -19,7 +19,7 @@ public sealed class MetricsOptionTests : TokenTest
 
     [Fact]
     [Slow]
-    public async Task A_port_alone_means_the_loopback_and_a_client_with_another_key_is_counted()
+    public async Task A_port_alone_means_the_loopback_and_a_client_with_another_key_is_logged_and_counted()
     {
         await using DpwaProcess relay = StartOn("relay", "relay", NewToken(), "--metrics", "0");
         string line = await relay.Output.FirstAsync(line => line.Contains("/healthz"));
@@ -28,10 +28,9 @@ public sealed class MetricsOptionTests : TokenTest
 
         await DpwaAsync("status", NewToken());
 
-        // The client may learn of the failure before the relay does.
+        await relay.Output.FirstAsync(line => line.Contains("127.0.0.1") && line.Contains("All workers need the same token"));
         using var http = new HttpClient(new SocketsHttpHandler { UseProxy = false });
         const string counted = """dpwa_relay_clients_rejected_total{error_type="NotAuthenticated"}""";
-        while (!(await http.GetStringAsync(url, TestContext.Current.CancellationToken)).Contains(counted))
-            await Task.Yield();
+        Assert.Contains(counted, await http.GetStringAsync(url, TestContext.Current.CancellationToken));
     }
 }

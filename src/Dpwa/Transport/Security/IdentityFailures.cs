@@ -10,7 +10,7 @@ namespace Dpwa.Transport.Security;
 internal static class IdentityFailures
 {
     private const string SameForAll =
-        "All workers need the same 'cluster_key' and 'cluster', or certificates from the same authority ('tls')";
+        "All workers need the same token, the same 'cluster_key' and 'cluster', or certificates from the same authority ('tls')";
 
     /// <summary>
     /// Returns the failure for a fault of the other side. The detail is the name in its certificate, or the end of its validity.
