@@ -122,6 +122,17 @@ class CallbackState(unittest.TestCase):
         sent = received.pack({"The log": history._encode(recent_entries(log))})
         self.assertEqual(log[-300:], history._decode(received.unpack(sent)["The log"])[-300:])
 
+    @needs("transformers", "accelerate")
+    def test_a_callback_of_the_trainer_takes_nothing_that_its_checkpoint_could_not_store(self):
+        from dpwa.integrations.transformers.callbacks import _part_of
+
+        for value in (torch.tensor(1.0), {1.0}):
+            careless = Careless()
+            careless.state = lambda careless=careless: {"attributes": {"best": careless.best}}
+            with self.subTest(value), self.assertRaises(TypeError):
+                _part_of(careless).load({"best": value})
+            self.assertIsNone(careless.best)
+
     def test_metrics_are_numbers_whose_names_are_no_paths(self):
         metrics = {"val/loss": 0.5, "../loss": 0.5, "note": "../thesis", 7: 1, "huge": 10**400}
         self.assertEqual({"val/loss": 0.5}, history.metrics_in(metrics))

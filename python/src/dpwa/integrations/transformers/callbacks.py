@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import json
 from collections.abc import Iterable
 from typing import Any
 
@@ -95,9 +96,14 @@ def _as_json(entry: dict[str, Any]) -> dict[str, float]:
 
 
 def _part_of(callback: ExportableState) -> HistoryPart:
+    def load(attributes: dict[str, Any]) -> None:
+        # The Trainer writes them as JSON, so a peer's tensor or set would fail the next checkpoint.
+        json.dumps(attributes)
+        vars(callback).update(attributes)
+
     return callback_part(
         name=type(callback).__name__,
         callback=callback,
         save=lambda: callback.state()["attributes"],
-        load=vars(callback).update,
+        load=load,
     )
