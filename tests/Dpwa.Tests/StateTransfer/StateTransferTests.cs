@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests.FinalMerge;
 using static System.Numerics.Tensors.TensorPrimitives;
 using static Dpwa.Tests.FinalMerge.SparseFleet;
@@ -10,7 +11,8 @@ public class StateTransferTests
     [Theory]
     [InlineData(0, 0)]
     [InlineData(0, 15)]
-    [InlineData(1, 0)]
+    [InlineData(2, 0)]
+    [InlineData(8, 0)]
     public void Workers_with_different_heads_copy_only_the_head(int delayOfFirst, int delayOfOthers)
     {
         using var fleet = new SparseFleet(4);
@@ -26,7 +28,10 @@ public class StateTransferTests
 
         Assert.InRange(fleet.Cluster.Now, TimeSpan.Zero, Transfer / 3);
         Assert.All(fleet.Workers, worker => Assert.InRange(Distance(worker.Weights.AsSpan(Body), first), 0, 0.05 * Norm(first)));
-        Assert.Empty(fleet.Warnings);
+
+        // If rank 0 is late, the others lose the steps that they have taken with their own heads. From ten steps on, they say so.
+        string? allowed = delayOfFirst > 0 ? nameof(LogMessages.StepsDiscarded) : null;
+        Assert.All(fleet.Warnings, warning => Assert.Equal(allowed, warning.Event));
     }
 
     [Theory]
