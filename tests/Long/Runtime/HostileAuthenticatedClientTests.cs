@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests.Faults.Hostile;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Security;
@@ -8,6 +9,9 @@ namespace Dpwa.Long.Tests.Runtime;
 public class HostileAuthenticatedClientTests : HostileClientSuite
 {
     private static readonly WorkerIdentity Client = Identities.Of("client");
+
+    /// <summary>A client with the key is no attacker just because it has not been upgraded yet.</summary>
+    protected override string EventForOtherVersion => nameof(LogMessages.ClientRefused);
 
     private protected override Task<RawClient> Connect(AttackedWorker worker) => RawClient.Connect(worker.Port, Client);
 

@@ -16,6 +16,8 @@ public abstract class HostileClientSuite
     private static readonly WireMessage OfferHeader = Frames.Request(MessageType.Offer, "client", fingerprint: Fingerprint);
     private static readonly byte[] Offer = Frames.Of(OfferHeader);
 
+    protected virtual string EventForOtherVersion => nameof(LogMessages.ClientRejected);
+
     private protected virtual Task<RawClient> Connect(AttackedWorker worker) => RawClient.Connect(worker.Port);
 
     protected virtual DpwaOptions Secure(DpwaOptions options) => options;
@@ -23,15 +25,26 @@ public abstract class HostileClientSuite
     [Theory]
     [InlineData("GET / HTTP/1.1", FailureKind.Protocol, "does not speak the Dpwa protocol")]
     [InlineData("DPWB", FailureKind.Protocol, "does not speak the Dpwa protocol")]
-    [InlineData("version 0", FailureKind.Protocol, "uses protocol version 0")]
     [InlineData("damage", FailureKind.Checksum, "")]
     public Task A_client_that_sends_no_request_is_rejected(string what, FailureKind kind, string text) =>
         IsRejected(client => client.Send(what switch
         {
-            "version 0" => Frames.Changed(Offer, bytes => bytes[4] = 0),
             "damage" => [.. Offer[..20], (byte)~Offer[20], .. Offer[21..]],
             _ => Encoding.ASCII.GetBytes(what.PadRight(200)),
         }), kind, text);
+
+    [Fact]
+    public async Task A_client_of_another_version_is_disconnected_and_its_version_is_logged()
+    {
+        await using AttackedWorker worker = await Scene();
+        using RawClient client = await Connect(worker);
+        await client.Send(Frames.Changed(Offer, bytes => bytes[4] = 0));
+        await worker.GoesOn();
+        await client.UntilClosed();
+
+        await worker.Logs.Logged(EventForOtherVersion);
+        Assert.Contains("uses protocol version 0", Assert.Single(worker.Logs.Of(EventForOtherVersion)).ToString());
+    }
 
     /// <summary>
     /// The Python library dpwa let unauthenticated clients run code (pickle) and make it buffer 4 GiB.
