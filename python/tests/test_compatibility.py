@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 import torch
-from teams import InFolder
+from teams import InFolder, needs
 from torch import nn
 from torch.utils.data import DataLoader
 
@@ -61,6 +61,7 @@ class Script:
         return steps
 
 
+@needs()
 class OldCheckpoints(InFolder):
     def assert_resumes(self, checkpoint):
         whole = Script()
