@@ -38,9 +38,11 @@ internal sealed class RemoteStopText(RemoteRun run, IReadOnlyList<RosterEntry> m
                 + "A machine that is only cut off stops when it returns.");
         }
 
-        string source = _relayHasModel ? "The relay keeps the model." : "No relay keeps the model, so the run needs a checkpoint.";
-        Console.Out.WriteLine($"Stopped {results.Count - silent.Length} of {Screen.Plural(results.Count, "machine")}. {source}");
+        Console.Out.WriteLine($"Stopped {results.Count - silent.Length} of {Screen.Plural(results.Count, "machine")}.");
         Console.Out.WriteLine("To continue the run, start the same 'dpwa run' commands again.");
+        Console.Out.WriteLine(_relayHasModel
+            ? "The steps after the relay's last copy are then repeated. See 'dpwa runs'."
+            : "No relay has its model, so without a checkpoint it begins again.");
     }
 
     private static string WorkersOf(RosterEntry entry) => entry.Ranks is [] ? "no rank" : Screen.Names([.. entry.Workers]);

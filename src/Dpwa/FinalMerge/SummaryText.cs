@@ -54,9 +54,9 @@ internal static class SummaryText
         // Most programs save with their framework's functions, of which Dpwa learns nothing.
         string host = Array.Find(joined, worker => worker.Name == run.SavedBy)?.Host is [_, ..] name ? $" on {name}" : "";
         if (run.SavedTo is not null)
-            yield return $"{run.SavedBy} has saved the {(run.IsFinal ? "final" : "unfinished")} model to {run.SavedTo}";
+            yield return $"{run.SavedBy} has saved {TheModel(run)} to {run.SavedTo}";
         else if (run.SavedBy is not null)
-            yield return $"{run.SavedBy}{host} has passed the final model to its program.";
+            yield return $"{run.SavedBy}{host} has passed {TheModel(run)} to its program.";
         if (run.RescueFile is not null)
             yield return $"If that has saved it, you can delete the copy in {run.RescueFile}";
         if (run.SilenceWarning is { } warning)
@@ -66,13 +66,15 @@ internal static class SummaryText
     /// <summary>Returns the summary in one line, for a worker that does not print the whole of it.</summary>
     public static string Briefly(RunSummary run, string[] missed)
     {
-        string text = $"{run.Headline} {run.SavedBy} saves the final model";
+        string text = $"{run.Headline} {run.SavedBy} saves {TheModel(run)}";
         if (missed.Length > 0)
             text += $", without the last weights of {List(missed)}";
         return $"{text}. {run.SilenceWarning}".TrimEnd();
     }
 
     public static string List(string[] names) => Words.List(names, MaxNames);
+
+    private static string TheModel(RunSummary run) => run.IsFinal ? "the final model" : "the unfinished model";
 
     private static string Samples(RunSummary run, bool knowsRepeats)
     {

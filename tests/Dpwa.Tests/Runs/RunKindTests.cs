@@ -157,7 +157,7 @@ public sealed class RunKindTests : IDisposable
               Samples: 480 of 2,400 read, 1,920 unread, 0 read twice
               Training loss: 1 in the last steps
               Time: 3.0 s, of which the final merge took 0.0 s
-              w1 has passed the final model to its program.
+              w1 has passed the unfinished model to its program.
             """.ReplaceLineEndings("\n"),
             Assert.Single(training[0].Logs.Warnings).AssertIs(nameof(LogMessages.RunEndedShort))["Summary"]);
     }
