@@ -1,3 +1,5 @@
+using System.IO.Hashing;
+using System.Runtime.InteropServices;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Monitoring;
@@ -5,7 +7,13 @@ namespace Dpwa.Monitoring;
 /// <summary>Wraps the user's logger, so that its exceptions cannot end a connection or the training.</summary>
 internal sealed class WorkerLog(ILogger logger, WorkerLog? visible = null) : ILogger
 {
-    private readonly Dictionary<(string Topic, string Subject), long> _counts = [];
+    /// <summary>Peers choose some subjects, so those beyond this number share one count. That limits the memory and the lines.</summary>
+    public const int MaxSubjects = 256;
+
+    private const ulong OtherSubjects = 0;
+
+    /// <summary>For each topic, the counts by the hashes of their subjects.</summary>
+    private readonly Dictionary<string, Dictionary<ulong, long>> _counts = [];
 
     /// <summary>The log for important messages. If the program has no log, they go to the standard error stream.</summary>
     public WorkerLog Visible => visible ?? this;
@@ -39,7 +47,14 @@ internal sealed class WorkerLog(ILogger logger, WorkerLog? visible = null) : ILo
 
     private long Count(string topic, string subject)
     {
+        ulong key = XxHash3.HashToUInt64(MemoryMarshal.AsBytes(subject.AsSpan()));
         lock (_counts)
-            return _counts[(topic, subject)] = _counts.GetValueOrDefault((topic, subject)) + 1;
+        {
+            if (!_counts.TryGetValue(topic, out Dictionary<ulong, long>? counts))
+                _counts[topic] = counts = [];
+            if (counts.Count >= MaxSubjects && !counts.ContainsKey(key))
+                key = OtherSubjects;
+            return counts[key] = counts.GetValueOrDefault(key) + 1;
+        }
     }
 }

@@ -1,5 +1,6 @@
 using Dpwa.Configuration;
 using Dpwa.Monitoring;
+using Dpwa.Peers;
 using Dpwa.Ranks;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;
@@ -19,9 +20,12 @@ internal sealed class HostedRun : IEndpointOwner
     /// <summary>The time after a failed load until the next attempt. The operator may have freed memory, or restored the file.</summary>
     public static readonly TimeSpan RetryAfter = TimeSpan.FromSeconds(30);
 
+    private const int MaxDownloaders = 1024;
+
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(10);
 
     private readonly Lock _lock = new();
+    private readonly HashSet<ulong> _downloaders = [];
     private readonly Func<Relay, ValueTask> _loadModel;
     private readonly RunEndFile? _endFile;
     private volatile ModelState _state;
@@ -228,7 +232,18 @@ internal sealed class HostedRun : IEndpointOwner
         bool callsWorker = isPull && link.Message.Type == MessageType.CircuitRequest && HasMachines;
         if (link.Message.Type != MessageType.Fetch && !callsWorker)
             return;
-        string subject = $"{client} {link.Message.Incarnation} {link.Duplex.Source}";
-        Log.Once("download", subject)?.ModelIsDownloaded(isPull ? "'dpwa pull'" : UntrustedText.Printable(client), link.Duplex.Remote);
+        if (IsNewDownloader(NameHash.Of($"{client} {link.Message.Incarnation} {link.Duplex.Source}")))
+            Log.ModelIsDownloaded(isPull ? "'dpwa pull'" : UntrustedText.Printable(client), link.Duplex.Remote);
+    }
+
+    /// <summary>Unlike <see cref="WorkerLog.Once"/>, this forgets old clients, so that the log still shows new ones after a year.</summary>
+    private bool IsNewDownloader(ulong client)
+    {
+        lock (_lock)
+        {
+            if (_downloaders.Count > MaxDownloaders)
+                _downloaders.Clear();
+            return _downloaders.Add(client);
+        }
     }
 }

@@ -10,6 +10,9 @@ namespace Dpwa.Transport.Sockets;
 /// <param name="time">The clock for its validity.</param>
 internal sealed class PeerCertificate(string remote, string? expected, TimeProvider time)
 {
+    /// <summary>No worker has a longer name, and each connection keeps the name of its peer.</summary>
+    private const int MaxNameLength = 255;
+
     public string Name { get; private set; } = "";
 
     /// <summary>The fault that was found. Nothing is valid until it has been checked.</summary>
@@ -28,7 +31,7 @@ internal sealed class PeerCertificate(string remote, string? expected, TimeProvi
             return IdentityFailures.Detected(remote, IdentityFault.NoCertificate);
         if (errors.HasFlag(SslPolicyErrors.RemoteCertificateChainErrors))
             return ChainFault(chain);
-        if (Certificates.NameOf(certificate) is not { Length: > 0 } name)
+        if (Certificates.NameOf(certificate) is not { Length: > 0 and <= MaxNameLength } name)
             return IdentityFailures.Detected(remote, IdentityFault.OtherUse, "its subject is not a single name");
         if (expected is not null && name != expected)
             return IdentityFailures.Detected(remote, IdentityFault.OtherName, name);
