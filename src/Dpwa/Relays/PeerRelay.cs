@@ -18,7 +18,14 @@ internal sealed class PeerRelay(RpcEndpoint endpoint)
     /// <summary>The number of connected workers that a caller tries as its relay.</summary>
     private const int MaxCandidates = 3;
 
+    /// <summary>Two workers need a few circuits, and leave some behind if their link fails.</summary>
+    private const int MaxCallsPerPair = 8;
+
     private readonly CircuitBroker _broker = new(endpoint, admission: null);
+    private readonly CallAcceptor _acceptor = new(endpoint);
+
+    /// <summary>The calls that wait at this worker, and its circuits.</summary>
+    private int _calls;
 
     /// <summary>Connects to a peer through one of the workers that this one has dialed. Returns null if none leads to it.</summary>
     public async ValueTask<IDuplex?> TryConnectAsync(PeerRecord peer)
@@ -50,11 +57,31 @@ internal sealed class PeerRelay(RpcEndpoint endpoint)
             return _broker.AcceptAsync(link);
         if (endpoint.Peers.Record(NameHash.Of(name)) is not { } callee || !endpoint.IsConnected(callee.Id))
             return link.RefuseAsync(RefusalReason.NotReady);
+        return CallAsync(link, callee);
+    }
 
-        // The broker refuses a callee for which no call waits, so the call must be queued before the callee hears of it.
-        ValueTask call = _broker.CallAsync(link, callee.Id);
-        endpoint.RunInBackground(() => endpoint.GetAsync(callee, new RawMessage(MessageType.CallBackRequest), maxBody: 0).AsTask());
-        return call;
+    /// <summary>Serves a call until its circuit ends. Calls are exempt from the limit on connections, so they have their own.</summary>
+    private async ValueTask CallAsync(Link link, PeerRecord callee)
+    {
+        int calls = Interlocked.Increment(ref _calls);
+        try
+        {
+            long worldSize = endpoint.Peers.WorkerCount;
+            if (calls > MaxCallsPerPair * worldSize * worldSize)
+            {
+                link.Refuse(RefusalReason.Busy);
+                return;
+            }
+
+            // The broker refuses a callee for which no call waits, so the call must be queued before the callee hears of it.
+            ValueTask call = _broker.CallAsync(link, callee.Id);
+            endpoint.RunInBackground(() => endpoint.GetAsync(callee, new RawMessage(MessageType.CallBackRequest), maxBody: 0).AsTask());
+            await call.ConfigureAwait(false);
+        }
+        finally
+        {
+            Interlocked.Decrement(ref _calls);
+        }
     }
 
     /// <summary>The peer relay vouches for the caller's name, so a worker takes such calls only when it has finished training.</summary>
@@ -62,11 +89,8 @@ internal sealed class PeerRelay(RpcEndpoint endpoint)
     {
         if (!endpoint.HasFinished)
             return link.RefuseAsync(RefusalReason.NotReady);
-        endpoint.Host.Run(async () =>
-        {
-            if (await TryOpenAsync(relay, RendezvousClient.AnyCaller).ConfigureAwait(false) is { } duplex)
-                await endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
-        });
+        if (!_acceptor.TryAccept(() => TryOpenAsync(relay, RendezvousClient.AnyCaller)))
+            return link.RefuseAsync(RefusalReason.Busy);
         return link.AnswerAsync(new RawMessage(MessageType.CallBack));
     }
 

@@ -18,6 +18,7 @@ namespace Dpwa.Relays;
 internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addresses, Heartbeats heartbeats, WorkerAddress address)
 {
     private readonly Lock _lock = new();
+    private readonly CallAcceptor _acceptor = new(endpoint);
     private ModelOffer? _saved;
     private bool _isSavedBest;
     private TimeSpan? _relaysSince;
@@ -141,8 +142,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
             if (failure.Exists)
                 break;
             RecordRelayAnswer(calls);
-            for (uint call = 0; call < Math.Min(calls.Count, endpoint.Options.MaxConnections); call++)
-                endpoint.Host.Run(AcceptAsync);
+            AcceptCalls(calls.Count);
             if (calls.Count == 0 || isFirst)
                 failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
             ReportFirstAttempt(failure);
@@ -202,22 +202,9 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         _wasTried = true;
     }
 
-    /// <summary>
-    /// Opens a circuit to a peer that has called through the relay, and serves it as an incoming connection.
-    /// </summary>
-    private async ValueTask AcceptAsync()
+    private void AcceptCalls(uint count)
     {
-        IDuplex duplex;
-        try
-        {
-            duplex = await Client.OpenCircuitAsync().ConfigureAwait(false);
-        }
-        catch (TransportException)
-        {
-            // The caller reports the failure, and calls again.
-            return;
-        }
-
-        await endpoint.Connections.AcceptedAsync(duplex).ConfigureAwait(false);
+        for (uint call = 0; call < Math.Min(count, endpoint.Options.MaxConnections); call++)
+            _acceptor.TryAccept(async () => await Client.OpenCircuitAsync().ConfigureAwait(false));
     }
 }

@@ -87,8 +87,18 @@ internal static class SocketConnector
     }
 
     /// <summary>Resolves a name. A lookup cannot be cancelled, so only the waiting is.</summary>
-    private static IPAddress[] LookUp(string host, CancellationToken cancellationToken) =>
-        DedicatedThreads.RunAsync(() => Dns.GetHostAddresses(host)).WaitAsync(cancellationToken).GetAwaiter().GetResult();
+    private static IPAddress[] LookUp(string host, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return DedicatedThreads.RunAsync(() => Dns.GetHostAddresses(host)).WaitAsync(cancellationToken).GetAwaiter().GetResult();
+        }
+        catch (ArgumentException)
+        {
+            // A peer may announce a name that DNS does not allow.
+            throw new SocketException((int)SocketError.HostNotFound);
+        }
+    }
 
     /// <summary>Tries one of several addresses, with a short timeout because the next one may work.</summary>
     private static Socket? TryConnect(WorkerAddress worker, IPAddress address, CancellationToken cancellationToken)

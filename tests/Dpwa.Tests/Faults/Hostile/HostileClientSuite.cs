@@ -247,6 +247,25 @@ public abstract class HostileClientSuite
 
 public class HostileClientTests : HostileClientSuite
 {
+    [Fact]
+    public async Task A_peer_can_have_only_a_few_circuits_through_a_worker()
+    {
+        const int allowed = 32;
+        await using AttackedWorker worker = await AttackedWorker.Published();
+        worker.Node.AddPeer(new WorkerAddress("client", "127.0.0.1", 1));
+        using RawClient callee = await RawClient.Connect(worker.Port);
+        await callee.Ask(Frames.Request(MessageType.Ping, "client"));
+        byte[] call = Frames.With(Proto.Text(1, "client"), Frames.Request(MessageType.CircuitRequest, "client") with { Incarnation = 0 });
+
+        // The clock stands still, so a call that is admitted waits forever.
+        RawClient[] callers = await Task.WhenAll(Enumerable.Range(0, allowed + 1).Select(_ => RawClient.Connect(worker.Port)));
+        await Task.WhenAll(callers.Select(caller => caller.Send(call)));
+        (WireMessage answer, _) = await await Task.WhenAny(callers.Select(caller => caller.Receive()));
+
+        Assert.Equal((MessageType.Refusal, RefusalReason.Busy), (answer.Type, answer.Reason));
+        Array.ForEach(callers, caller => caller.Dispose());
+    }
+
     /// <summary>
     /// Without encryption, peers are not authenticated. After a forged goodbye, a peer counts as gone only until its
     /// next request.

@@ -101,6 +101,10 @@ public class RejectionTests
         AssertFailure(await Ask(gone, null), FailureKind.Unreachable, $"{gone}", "connection refused");
     }
 
+    [Fact]
+    public async Task A_host_name_that_DNS_does_not_allow_is_unreachable() =>
+        AssertFailure(await Ask(new WorkerAddress("w1", new string('a', 255), 1), null), FailureKind.Unreachable, "cannot be reached");
+
     /// <summary>A listener with a full backlog simulates a host that drops packets.</summary>
     [Fact]
     public async Task A_peer_behind_a_firewall_is_reported_after_the_timeout()
