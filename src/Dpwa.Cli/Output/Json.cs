@@ -1,6 +1,7 @@
 using System.Text.Encodings.Web;
 using System.Text.Json;
 using System.Text.Json.Nodes;
+using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
 
 namespace Dpwa.Cli.Output;
@@ -8,14 +9,22 @@ namespace Dpwa.Cli.Output;
 /// <summary>Prints JSON for programs. Names are in camelCase, and enums are words.</summary>
 internal static class Json
 {
-    private static readonly JsonSerializerOptions OneLine = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
+    private static readonly JsonSerializerOptions OneLine = new()
+    {
+        Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping,
+
+        // Sums and rates of a worker's numbers can be infinite, although each of them is finite.
+        NumberHandling = JsonNumberHandling.AllowNamedFloatingPointLiterals,
+    };
 
     private static readonly JsonSerializerOptions Indented = new(OneLine) { WriteIndented = true };
 
     public static void Print(JsonNode answer) => Console.Out.WriteLine(answer.ToJsonString(Indented));
 
     /// <summary>Prints an object on one line, as part of a stream.</summary>
-    public static void PrintLine(JsonNode answer) => Console.Out.WriteLine(answer.ToJsonString(OneLine));
+    public static void PrintLine(JsonNode answer) => Console.Out.WriteLine(ToLine(answer));
+
+    public static string ToLine(JsonNode answer) => answer.ToJsonString(OneLine);
 
     /// <summary>Prints a log entry on one line: time, level, event and details.</summary>
     public static void PrintEvent(DateTimeOffset time, string level, string name, JsonObject details)

@@ -18,8 +18,11 @@ internal sealed class History
         static WorkerView Small(WorkerView worker) => worker with
         {
             News = [],
-            Status = worker.Status is { } status ? status with { Sketch = [], Exchanges = [], Peers = [] } : null,
+            Status = worker.Status is { } status ? WithoutLists(status) : null,
         };
+
+        static WorkerStatus WithoutLists(WorkerStatus status) =>
+            status with { Sketch = [], Exchanges = [], Peers = [], DuplicateNames = [], Decisions = new() };
     }
 
     /// <summary>Draws a value of the cluster. Rates start at zero, other values have a logarithmic scale.</summary>

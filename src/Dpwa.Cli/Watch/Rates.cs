@@ -38,24 +38,25 @@ internal sealed class Rates
             return view;
         }
 
-        _answers.RemoveAll(answer => answer.Status.Incarnation != status.Incarnation || at - answer.At > MaxWindow);
-        Answer? before = _answers.FindLast(answer => at - answer.At >= MinWindow && status.Step - answer.Status.Step >= MinSteps)
+        _answers.RemoveAll(answer => answer.Incarnation != status.Incarnation || at - answer.At > MaxWindow);
+        Answer? before = _answers.FindLast(answer => at - answer.At >= MinWindow && status.Step - answer.Step >= MinSteps)
             ?? _answers.FirstOrDefault();
 
-        // The rates need neither the sketch nor the exchanges, which are large.
-        _answers.Add(new Answer(at, status with { Sketch = [], Exchanges = [] }));
+        long bytesIn = status.Peers.Sum(peer => peer.BytesReceived);
+        var now = new Answer(at, status.Incarnation, status.Step, status.Samples ?? 0, bytesIn, status.BytesSent);
+        _answers.Add(now);
         if (before is null || at <= before.At) return EstimateFromExchanges(view);
 
         double seconds = (at - before.At).TotalSeconds;
         return view with
         {
-            StepsPerSecond = PerSecond(worker => worker.Step),
-            SamplesPerSecond = status.Samples is null ? null : PerSecond(worker => worker.Samples ?? 0),
-            BytesInPerSecond = PerSecond(worker => worker.Peers.Sum(peer => peer.BytesReceived)),
-            BytesOutPerSecond = PerSecond(worker => worker.BytesSent),
+            StepsPerSecond = PerSecond(answer => answer.Step),
+            SamplesPerSecond = status.Samples is null ? null : PerSecond(answer => answer.Samples),
+            BytesInPerSecond = PerSecond(answer => answer.BytesIn),
+            BytesOutPerSecond = PerSecond(answer => answer.BytesOut),
         };
 
-        double PerSecond(Func<WorkerStatus, long> of) => Math.Max(0, of(status) - of(before.Status)) / seconds;
+        double PerSecond(Func<Answer, long> of) => Math.Max(0, of(now) - of(before)) / seconds;
     }
 
     /// <summary>
@@ -74,5 +75,6 @@ internal sealed class Rates
         return view with { StepsPerSecond = steps, SamplesPerSecond = status.Samples * steps / status.Outcomes.Sum() };
     }
 
-    private sealed record Answer(TimeSpan At, WorkerStatus Status);
+    /// <summary>The totals of a status. Its lists are not kept, because the worker determines their size.</summary>
+    private sealed record Answer(TimeSpan At, ulong Incarnation, long Step, long Samples, long BytesIn, long BytesOut);
 }

@@ -1,6 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
+using System.Text.Json.Nodes;
 using System.Text.RegularExpressions;
+using Dpwa.Cli.Output;
 using Dpwa.Cli.Tests.Support;
 using Dpwa.Transport.Sockets;
 
@@ -9,6 +11,10 @@ namespace Dpwa.Cli.Tests.Output;
 /// <summary>Output to files, to pipes whose reader stops, and to terminals of different sizes.</summary>
 public sealed partial class OutputTests : CommandTest
 {
+    [Fact]
+    public void An_infinite_rate_is_printed_as_text() =>
+        Assert.Equal("""{"rate":"Infinity"}""", Json.ToLine(new JsonObject { ["rate"] = double.PositiveInfinity }));
+
     [Theory]
     [InlineData("--json")]
     [InlineData("")]

@@ -11,6 +11,9 @@ internal static class RunLister
     /// <summary>The size limit of the list, which is enough for tens of thousands of runs.</summary>
     public const int MaxBytes = 4 << 20;
 
+    /// <summary>Empty entries are so small that the size alone would allow a table that takes gigabytes.</summary>
+    private const int MaxRuns = 50_000;
+
     public static Schema.RunList List(RelayHost host)
     {
         var active = host.Runs.Where(run => run.HasMachines || run.IsBusy).ToDictionary(run => run.Name);
@@ -35,6 +38,7 @@ internal static class RunLister
     /// <summary>Checks a list that has come from a relay.</summary>
     public static Schema.RunList Checked(Schema.RunList list)
     {
+        Untrusted.Require(list.Runs.Count <= MaxRuns);
         foreach (Schema.RunListing run in list.Runs)
         {
             Untrusted.Require(TextRules.Run(run.Name) is null);
