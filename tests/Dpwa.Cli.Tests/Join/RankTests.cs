@@ -129,6 +129,16 @@ public sealed class RankTests : VirtualRunTest, IDisposable
     }
 
     [Fact]
+    public void A_machine_takes_no_rank_beyond_the_world_size_of_its_token()
+    {
+        VirtualHost host = Cluster.StartHost(Server);
+        host.Accept = new RelayHost(run => Options with { Run = run, Discovery = new() { Gossip = 3 } }, host).AcceptedAsync;
+        Assert.Equal((0, 1), (RankOf(Join(_first)), RankOf(Join(_second))));
+
+        Assert.Contains("a rank that the token does not have", Assert.Throws<DpwaJoinException>(() => RankOf(Join(_third))).Message);
+    }
+
+    [Fact]
     public void A_relay_opens_no_run_whose_name_is_a_path()
     {
         RelayHost relay = StartRelay();

@@ -159,24 +159,30 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// Repeats a request while the rank's last holder still has time to renew it. The other side restarts that time after a
     /// long silence, so one late retry would not be enough.
     /// </summary>
-    private async Task<RankAnswer?> AskUntilDecidedAsync(WorkerAddress address, RankRequest request)
+    private async Task<RankReply> AskUntilDecidedAsync(WorkerAddress address, RankRequest request)
     {
         while (true)
         {
             RankReply[] replies = await contacts.AskAsync([address], request);
             if (replies[0].Answer is not { Verdict: RankVerdict.NotYet })
-                return replies[0].Answer;
+                return replies[0];
             await Task.Delay(Pause, contacts.Time, ct);
         }
     }
 
     private async Task<RankLease?> TryAcquireAsync(WorkerAddress address, int? wanted, ulong number)
     {
-        RankAnswer? answer = await AskUntilDecidedAsync(address, new RankRequest(RankAction.Acquire, wanted, number));
-        HadStarted |= answer is { HasStarted: true };
-        if (answer is { Verdict: RankVerdict.Granted })
+        RankReply reply = await AskUntilDecidedAsync(address, new RankRequest(RankAction.Acquire, wanted, number));
+        if (reply.Answer is not { } answer)
+        {
+            ReportWait(reply);
+            return null;
+        }
+
+        HadStarted |= answer.HasStarted;
+        if (answer.Verdict == RankVerdict.Granted)
             return new(answer.Rank, answer.Lease);
-        if (answer is not { Verdict: RankVerdict.Taken })
+        if (answer.Verdict != RankVerdict.Taken)
             return null;
         string full = wanted is { } rank ? $"{WorkerNames.NameOf(rank)} is still running" : $"all {answer.Held.Length} ranks are in use";
         full += ". A rank becomes free a few seconds after its machine has failed";

@@ -44,6 +44,10 @@ internal sealed class RunContacts(Operator me, IReadOnlyList<WorkerAddress> rend
         try
         {
             RankAnswer answer = await query.AskAsync(request with { Machine = Machine }, ct);
+
+            // The machine stores its rank, so a wrong one would outlast this launch.
+            if (answer.Rank >= me.Options.Discovery?.Gossip)
+                throw new TransportException(new Failure(FailureKind.Protocol, $"{address} has sent a rank that the token does not have"));
             _answers[address] = true;
             if (answer.StoppedBy is { } user)
                 _stopped.TrySetResult(user);
