@@ -11,11 +11,6 @@ namespace Dpwa.Progress;
 internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
 {
     /// <summary>
-    /// The minimum number of steps in a chunk, so that peers learn that a chunk has been started before it is finished.
-    /// </summary>
-    private const int MinChunkSteps = 8;
-
-    /// <summary>
     /// A data set whose size has changed by at most this fraction counts as the same one, with a few samples added or removed.
     /// </summary>
     private const double SlightChange = 0.1;
@@ -75,10 +70,8 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
 
     private void Replace(int worldSize, int exchangeEvery, double clock)
     {
-        long chunkSteps = Math.Max(MinChunkSteps, Math.Max(exchangeEvery, 4L * request.Prefetch));
-        long chunk = Math.Min(TrainingPlan.MaxChunk / request.Batch, chunkSteps) * request.Batch;
         int ranks = Math.Min(worldSize, TrainingPlan.MaxWorldSize);
-        var plan = new TrainingPlan(request.Terms, Total: 0, ranks, request.Batch, chunk, request.Seed);
+        var plan = new TrainingPlan(request.Terms, Total: 0, ranks, request.Batch, request.ChunkOf(exchangeEvery), request.Seed);
         double samplesDone = _oldPlan.Exists ? DoneWithOtherData() : DoneWithoutPlan(ranks, clock);
 
         // Earlier steps have read the beginning of the whole stream. That is not the beginning of each of its shards,

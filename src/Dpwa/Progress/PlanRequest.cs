@@ -10,6 +10,9 @@ namespace Dpwa.Progress;
 /// <param name="Batch">The number of samples in one step of this worker, including gradient accumulation.</param>
 internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length, long Samples, int Batch)
 {
+    /// <summary>The minimum number of steps in a chunk, so that peers learn that one has been started before it is finished.</summary>
+    private const int MinChunkSteps = 8;
+
     /// <summary>Checks the arguments of a loop, and returns its request. A stream needs no number of samples.</summary>
     public static PlanRequest Of(DataKind data, long samples, int batchSize, int? epochs, long? steps, long seed)
     {
@@ -71,6 +74,13 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     /// <summary>Returns the steps of all workers if they have this one's batch size; null if each has its own data.</summary>
     public long? StepsOfAll(int worldSize) =>
         Data == DataKind.Own ? null : TotalOf(new(Terms, Total: 0, worldSize, Batch, Chunk: Batch, Seed)) / Batch;
+
+    /// <summary>Returns the <see cref="TrainingPlan.Chunk"/> of a plan that this worker creates.</summary>
+    public long ChunkOf(int exchangeEvery)
+    {
+        long steps = Math.Max(MinChunkSteps, Math.Max(exchangeEvery, 4L * Prefetch));
+        return Math.Min(TrainingPlan.MaxChunk / Batch, steps) * Batch;
+    }
 
     /// <summary>Returns the <see cref="TrainingPlan.Total"/> of this request, at the world size and batch size of a plan.</summary>
     public long TotalOf(in TrainingPlan plan) => (long)Math.Min(TrainingPlan.MaxSamples, (Data, Unit) switch

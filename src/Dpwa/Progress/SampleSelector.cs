@@ -14,7 +14,8 @@ namespace Dpwa.Progress;
 /// <param name="request">The training that the program has asked for.</param>
 /// <param name="rank">The worker's rank, or <see cref="NoRank"/>.</param>
 /// <param name="id">The worker's ID, which determines its <see cref="ReadingOrder"/>.</param>
-internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
+/// <param name="ownRow">The <see cref="TrainingPlan.Row"/> of a plan that this worker would create.</param>
+internal sealed class SampleSelector(PlanRequest request, int rank, ulong id, long ownRow)
 {
     /// <summary>The rank of a worker that has none, and so owns no stripes.</summary>
     public const int NoRank = -1;
@@ -23,6 +24,12 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
 
     /// <summary>The rows of a stream that a reader keeps for the sake of repeats, which can lie far apart.</summary>
     private const int StreamWindow = 32;
+
+    /// <summary>
+    /// The most items of a stream that a reader keeps. The plan and its cursors may come from a peer, so they must not determine that.
+    /// It leaves room for a creator with a larger batch. For items beyond it, the reader opens the stream again.
+    /// </summary>
+    private readonly long _maxKept = 8 * StreamWindow * ownRow;
 
     private readonly ReadingOrder _order = new(rank, id);
 
@@ -60,7 +67,9 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         if (request.Data == DataKind.Own)
             return rank < ledger.Plan.WorldSize ? OwnPosition(ledger.Cursors[rank]) : 0;
         long position = batch.Samples is [var first, ..] ? first.First : long.MaxValue;
-        return ledger.FirstUnread(batch.Shard, repeatsFrom: position - StreamWindow * ledger.Plan.Row) ?? 0;
+        long firstUnread = ledger.FirstUnread(batch.Shard, repeatsFrom: position - StreamWindow * ledger.Plan.Row) ?? 0;
+        bool readsStream = ledger.Plan.IsStream && batch.Samples.Count > 0;
+        return readsStream ? Math.Max(firstUnread, position - _maxKept) : firstUnread;
     }
 
     /// <summary>Draws from the stripes of all ranks. Returns the number of samples that are still missing.</summary>
@@ -92,8 +101,8 @@ internal sealed class SampleSelector(PlanRequest request, int rank, ulong id)
         return count;
     }
 
-    private static bool IsOutsideWindow(DrawnBatch batch, long position) =>
-        batch.Samples is [var earlier, ..] && Math.Abs(position - earlier.First) > StreamWindow * batch.Plan.Row;
+    private bool IsOutsideWindow(DrawnBatch batch, long position) =>
+        batch.Samples is [var earlier, ..] && Math.Abs(position - earlier.First) > Math.Min(StreamWindow * batch.Plan.Row, _maxKept);
 
     /// <summary>Draws from this worker's own data set. Returns the number of samples that are still missing.</summary>
     private int DrawOwn(Ledger ledger, DrawnBatch batch, int count)

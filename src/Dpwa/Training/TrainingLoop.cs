@@ -52,7 +52,8 @@ internal sealed class TrainingLoop
     {
         request = Plan.Begin(request);
         int rank = Plan.HasNoRank ? SampleSelector.NoRank : _shard.Rank;
-        Batches.Begin(new SampleSelector(request, rank, _context.Id));
+        long ownRow = Math.Min(_shard.WorldSize, TrainingPlan.MaxWorldSize) * request.ChunkOf(_context.Options.ExchangeEvery);
+        Batches.Begin(new SampleSelector(request, rank, _context.Id, ownRow));
         _history.Peers.Clear();
         Progress = new ProgressTracker(_context, _heartbeats, _history, Plan, _shard);
         Scaling = new RecipeScaling(_context, _heartbeats, _shard);

@@ -87,7 +87,7 @@ public class OutageTests
     public void A_stream_repeats_distant_gaps_in_one_pass_without_keeping_the_items_between_them()
     {
         var request = new PlanRequest(DataKind.Stream, LengthUnit.Steps, 1_000_000, Samples: 0, Batch: 4) { StepsDone = 100_000 };
-        var selector = new SampleSelector(request, rank: 0, id: 1);
+        var selector = new SampleSelector(request, rank: 0, id: 1, ownRow: 64);
         Ledger trained = new(), ahead = new();
         new PlanBuilder(request, trained, rank: 0).Build(worldSize: 2, exchangeEvery: 1, clock: 0);
         trained.Repeats.Add(new(Stripe: 5, 0, 6));
@@ -98,6 +98,23 @@ public class OutageTests
 
         Assert.Equal([160, 164, 409_664, 409_668, 800_000], prefetched.Select(batch => batch.Samples.Single().First));
         Assert.Equal([160, 160, 409_664, 409_664, 800_000], prefetched.Select(batch => selector.FirstUnread(trained, batch)));
+    }
+
+    [Fact]
+    public void The_plan_of_a_peer_does_not_determine_how_much_of_a_stream_a_worker_keeps()
+    {
+        const int ownRow = 64;
+        const int hugeChunk = 1 << 30;
+        var request = new PlanRequest(DataKind.Stream, LengthUnit.Steps, 1e12, Samples: 0, Batch: 4);
+        var selector = new SampleSelector(request, rank: 1, id: 1, ownRow);
+        Ledger trained = new(), ahead = new();
+        new PlanBuilder(request, trained, rank: 0).Build(worldSize: 2, exchangeEvery: hugeChunk / request.Batch, clock: 0);
+        ahead.CopyFrom(trained);
+
+        DrawnBatch batch = selector.Draw(ahead, count: 4, isAlone: false);
+
+        Assert.Equal(hugeChunk, batch.Samples.Single().First);
+        Assert.Equal(256 * ownRow, hugeChunk - selector.FirstUnread(trained, batch));
     }
 
     private static SimulatedRun Completed(RunScenario scenario)
