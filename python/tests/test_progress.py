@@ -18,6 +18,7 @@ import markers
 import numpy
 import torch
 from test_adapters import DEFAULT, Warnings, cluster, together
+from test_run import wait_until
 from torch import nn
 from torch.utils.data import DataLoader
 
@@ -58,16 +59,21 @@ class CommonLoop(unittest.TestCase):
     def test_one_worker_ends_the_training_for_all_and_the_first_saves(self):
         config = cluster(2, DEFAULT)
 
-        def train(worker):
-            self.assertFalse(worker.is_ending)
-            for _ in worker.steps(10**9):
-                if worker.step().outcome == "averaged" and worker is second:
-                    worker.stop("it is good enough")
-            self.assertTrue(worker.is_ending)
+        def finish(worker, loop):
+            for _ in loop:
+                worker.step()
             return worker.final_merge()
 
         with numpy_worker("w1", config) as first, numpy_worker("w2", config) as second:
-            results = together(lambda: train(first), lambda: train(second))
+            # They take turns, because a thread that ran ahead would make the other's weights stale.
+            loops = first.steps(10**9), second.steps(10**9)
+            for _ in zip(*loops):
+                if first.step().outcome == second.step().outcome == "averaged":
+                    break
+            self.assertFalse(first.is_ending or second.is_ending)
+            second.stop("it is good enough")
+            wait_until(lambda: first.is_ending and second.is_ending)
+            results = together(lambda: finish(first, loops[0]), lambda: finish(second, loops[1]))
         self.assertEqual([(1, []), (1, [])], results)
         self.assertEqual(["w1", "w1"], [result.summary.saved_by for result in results])
         self.assertEqual(
