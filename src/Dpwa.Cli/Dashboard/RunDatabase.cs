@@ -113,7 +113,9 @@ internal static class RunDatabase
 #pragma warning disable CA2100 // Statements are built only from constants.
         command.CommandText = sql;
 #pragma warning restore CA2100
-        for (int i = 0; i < values.Length; i++) command.Parameters.AddWithValue($"${i}", values[i] ?? DBNull.Value);
+        // SQLite cannot store NaN, which can result from a worker's finite numbers.
+        for (int i = 0; i < values.Length; i++)
+            command.Parameters.AddWithValue($"${i}", values[i] is null or double.NaN ? DBNull.Value : values[i]);
         return command;
     }
 }

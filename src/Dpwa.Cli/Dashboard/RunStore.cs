@@ -22,7 +22,10 @@ internal sealed class RunStore : IDisposable
     /// <summary>The number of events that are kept for each run. Older ones are deleted.</summary>
     public const int MaxEvents = 2000;
 
-    /// <summary>The number of runs that are kept. Older ones are deleted when a new one begins.</summary>
+    /// <summary>
+    /// The number of runs that are kept for each title. Older ones are deleted when a new one begins. Workers decide when that
+    /// happens, so they must not displace the runs of other titles.
+    /// </summary>
     public const int MaxRuns = 50;
 
     /// <summary>The value of the column "worker" in a point that describes the whole cluster. It sorts before all names.</summary>
@@ -101,7 +104,8 @@ internal sealed class RunStore : IDisposable
         _connection.Run("INSERT INTO run (title, started, ended) VALUES ($0, $1, $1)", title, now.ToUnixTimeMilliseconds());
         long run = _connection.Number("SELECT last_insert_rowid()");
         foreach (string worker in workers) _connection.Run("INSERT INTO worker VALUES ($0, $1, 0)", run, worker);
-        _connection.Run("DELETE FROM run WHERE id <= $0", run - MaxRuns);
+        _connection.Run(
+            "DELETE FROM run WHERE id IN (SELECT id FROM run WHERE title = $0 ORDER BY id DESC LIMIT -1 OFFSET $1)", title, MaxRuns);
         transaction.Commit();
         return run;
     }

@@ -177,6 +177,21 @@ public sealed class RunTests : IDisposable
     }
 
     [Fact]
+    public void Workers_that_keep_restarting_displace_no_run_of_another_title()
+    {
+        long earlier = _store.Begin("last month", ["w1"], Views.Start);
+        for (int i = 1; i <= RunStore.MaxRuns + 5; i++) _store.Begin("today", ["w1"], Views.Start.AddSeconds(i));
+        Assert.Contains(new RunReader(Data).Runs(), run => run.Id == earlier);
+    }
+
+    [Fact]
+    public void A_rate_that_is_not_a_number_is_stored_as_unknown()
+    {
+        Add(0, Views.Running("w1") with { SamplesPerSecond = double.NaN }, Views.Running("w2"));
+        Assert.Equal([null], History.Cluster["samples"]);
+    }
+
+    [Fact]
     public void Only_the_newest_runs_and_events_stay()
     {
         for (int i = 1; i <= RunStore.MaxRuns + 5; i++) _store.Begin("c", ["w1"], Views.Start.AddSeconds(i));
