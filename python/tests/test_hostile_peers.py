@@ -5,6 +5,7 @@ import json
 import os
 import pickle
 import random
+import shutil
 import string
 import types
 import unittest
@@ -68,7 +69,8 @@ class Careless:
         self.scores = {}
 
     def after_loading(self, **peer_state):
-        history.callback_part("Careless", self, vars(self).copy, vars(self).update).load(peer_state)
+        sent = history.callback_part("Careless", self, peer_state.copy, None).save()
+        history.callback_part("Careless", self, vars(self).copy, vars(self).update).load(sent)
         return vars(self)
 
 
@@ -80,6 +82,12 @@ class CallbackState(unittest.TestCase):
     def test_a_peer_supplies_no_text_and_no_argument_of_the_constructor(self):
         loaded = Careless().after_loading(folder="..", report="../thesis", protected=["x"], keep=0)
         self.assertEqual(vars(Careless()), loaded)
+
+    def test_a_peer_receives_no_text(self):
+        state = dict(hook="https://secret", keys={"a": ["secret", ("secret", {"secret"})]}, best=7)
+        sent = history.callback_part("Notifier", None, state.copy, None).save()
+        self.assertNotIn("secret", repr(sent))
+        self.assertEqual(7, sent["best"])
 
     def test_another_attribute_key_or_type_is_skipped_with_a_warning(self):
         for state in (dict(write=0), dict(scores={"../x": 1}), dict(folder=3), dict(protected=[])):
@@ -240,8 +248,16 @@ class Lightning(TwoMachines):
         earlier = self.folder / "pc/lightning_logs/version_0/metrics.csv"
         earlier.parent.mkdir(parents=True)
         earlier.write_text("earlier\n0.125\n")
-        self.team(2).run(fit_with_own_logger, None, None)
-        self.assertIn("0.125", earlier.read_text())
+        for protocol in ("", "local://"):
+            self.team(2).run(fit_with_own_logger, protocol, protocol)
+            self.assertIn("0.125", earlier.read_text())
+            shutil.rmtree(self.folder / "rented/lightning_logs")
+
+    @markers.slow
+    def test_a_peer_cannot_name_a_checkpoint_that_another_job_writes_later(self):
+        (self.folder / "pc/out").mkdir(parents=True)
+        self.team(2).run(fit_beside_another_job, None, None)
+        self.assertEqual({"step=120.ckpt", "step=5000.ckpt"}, {*os.listdir(self.folder / "pc/out")})
 
     @markers.slow
     def test_a_long_ranking_does_not_end_the_rotation(self):
@@ -355,8 +371,8 @@ def fit_after_malformed_record(me, _):
     fit_in_turn(me, ModelCheckpoint("out", "{step}", every_n_train_steps=20))
 
 
-def record_with(state):
-    return received.pack(dict(progress=0.1, state=state, best=[], last=0))
+def record_with(state, last=0):
+    return received.pack(dict(progress=0.1, state=state, best=[], last=last))
 
 
 def claim(me, record):
@@ -451,7 +467,7 @@ def fit_after_false_step(me, _):
     fit_in_turn(me, saving)
 
 
-def fit_with_own_logger(me, _):
+def fit_with_own_logger(me, protocol):
     from lightning.pytorch.callbacks import ModelCheckpoint
     from lightning.pytorch.loggers import CSVLogger
 
@@ -459,7 +475,21 @@ def fit_with_own_logger(me, _):
         pass
 
     os.chdir("pc" if me.rank else "rented")
-    fit_in_turn(me, ModelCheckpoint("out", every_n_train_steps=20), [OwnLogger(".")])
+    logger = OwnLogger(protocol + os.getcwd())
+    fit_in_turn(me, ModelCheckpoint("out", every_n_train_steps=20), [logger])
+
+
+def fit_beside_another_job(me, _):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+
+    class Saving(ModelCheckpoint):
+        def on_train_batch_start(self, trainer, *_):
+            if me.rank and trainer.strategy.training.steps_taken == 3:
+                Path("out/step=5000.ckpt").write_text("the other job")
+
+    claim(me, record_with([[[None, ["step=5000.ckpt", None], ["", None], []]], []]))
+    os.chdir("pc" if me.rank else "rented")
+    fit_in_turn(me, Saving("out", "{step}", every_n_train_steps=20))
 
 
 def resume(me, path):
@@ -486,6 +516,33 @@ class Trainer(TwoMachines):
         self.assert_unharmed()
         self.assertIsNone(best)
         self.assertTrue((self.folder / "pc/out/_earlier-run-1/checkpoint-30").exists())
+
+    @markers.slow
+    def test_a_peer_that_guesses_the_state_of_an_earlier_run_cannot_rotate_it_out(self):
+        earlier = self.folder / "pc/out/checkpoint-30"
+        earlier.mkdir(parents=True)
+        (earlier / "trainer_state.json").write_text('{"log_history": []}')
+        lie = record_with(["out", 60, None, None, None], last=files.stamp_of(str(earlier)))
+        self.team(2).run(train_without_evaluation, lie, lie)
+        self.assertTrue((self.folder / "pc/out/_earlier-run-1/checkpoint-30").exists())
+
+    def test_checkpoints_with_the_same_state_have_different_stamps(self):
+        stamps = set()
+        for checkpoint in (self.folder / "checkpoint-1", self.folder / "checkpoint-2"):
+            checkpoint.mkdir()
+            (checkpoint / "trainer_state.json").write_text("{}")
+            for _ in range(2):
+                files.add_salt(checkpoint)
+                stamps.add(files.stamp_of(str(checkpoint)))
+        self.assertEqual(2, len(stamps))
+
+    @markers.slow
+    def test_a_peer_that_names_a_best_checkpoint_cannot_have_the_users_copies_deleted(self):
+        self.plant("pc/out/checkpoint-500-best/model.safetensors")
+        lie = record_with(["out", 0, None, 120, None])
+        _, best = self.team(2).run(train_without_evaluation, lie, lie)
+        self.assertEqual("out/checkpoint-120", best)
+        self.assert_unharmed()
 
     @markers.slow
     def test_a_peer_cannot_pass_off_old_weights_as_a_checkpoint_that_it_is_writing(self):
@@ -516,6 +573,15 @@ def train_after_step(me, step):
     trainer = trainer_of(me, in_turn(me), **BEST, save_total_limit=1)
     trainer.add_callback(callback(on_step_begin=lambda *_: take_over(me, trainer.dpwa)))
     trainer.train()
+
+
+def train_without_evaluation(me, record):
+    claim(me, record)
+    os.chdir("pc" if me.rank else "rented")
+    trainer = trainer_of(me, in_turn(me), max_steps=120, save_steps=20, save_total_limit=1)
+    trainer.add_callback(callback(on_step_begin=lambda *_: take_over(me, trainer.dpwa)))
+    trainer.train()
+    return trainer.state.best_model_checkpoint
 
 
 def train_without_saving(me, _):

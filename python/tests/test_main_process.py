@@ -32,6 +32,11 @@ BEST = dict(
 
 @needs("transformers", "accelerate")
 class Trainer(InFolder):
+    @markers.slow
+    def test_with_a_limit_of_1_only_the_best_checkpoint_remains(self):
+        _, (best, limit) = self.team(2).run(keep_only_best, None, None)
+        self.assertEqual(([Path(best).name], 1), (os.listdir(self.folder / "out"), limit))
+
     def test_a_replacement_continues_the_best_checkpoint_the_rotation_and_the_log(self):
         _, ((best, steps, printed), warnings) = self.team(2).run(train_in_turn, ".", ".")
         self.assertEqual(("out/checkpoint-20", [20, 40, 60, 80, 100, 120]), (best, steps))
@@ -196,6 +201,13 @@ def rotate(me, _):
         )
     )
     trainer.train()
+
+
+def keep_only_best(me, _):
+    trainer = trainer_of(me, in_turn(me), **BEST, save_total_limit=1)
+    trainer.add_callback(callback(on_step_begin=lambda *_: take_over(me, trainer.dpwa)))
+    trainer.train()
+    return trainer.state.best_model_checkpoint, trainer.args.save_total_limit
 
 
 def compare_rank(me, _):

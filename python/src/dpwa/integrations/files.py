@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import secrets
 import zlib
 from pathlib import Path
 
@@ -12,6 +13,9 @@ from .._native import received
 # A stamp covers the end of a file, where an archive has its checksums and a Trainer's state has its
 # last log entries.
 STAMPED_BYTES = 4096
+
+# A Trainer's state without log entries can be guessed, so its stamp also covers this random file.
+SALT_FILE = "dpwa_salt.txt"
 
 
 def is_url(path: str) -> bool:
@@ -45,8 +49,22 @@ def stamp_of(checkpoint: str) -> int | None:
     # A checkpoint is one file, a folder of the Trainer, or a folder of Lightning's shards.
     for suffix in ("", "/trainer_state.json", "/meta.pt") if checkpoint else ():
         with contextlib.suppress(OSError):
-            return zlib.crc32(_read_end(checkpoint + suffix))
+            return zlib.crc32(_read_end(checkpoint + suffix) + salt_of(checkpoint))
     return None
+
+
+def add_salt(checkpoint: Path) -> None:
+    """Makes the stamp of a checkpoint's folder unpredictable, unless that is done or it is gone."""
+    with contextlib.suppress(OSError), open(checkpoint / SALT_FILE, "x", encoding="ascii") as file:
+        file.write(secrets.token_hex(16))
+
+
+def salt_of(checkpoint: str) -> bytes:
+    """Returns what :func:`add_salt` has written, or nothing."""
+    try:
+        return Path(checkpoint, SALT_FILE).read_bytes()
+    except OSError:
+        return b""
 
 
 def has_stamp(checkpoint: str, stamp: int | None) -> bool:

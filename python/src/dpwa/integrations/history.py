@@ -6,12 +6,14 @@ its *history*, and the engine sends that along with the model. It is JSON, so th
 network is unpickled.
 
 Any text from a peer could be a path that a callback then writes to or deletes. So a worker takes
-only the numbers from a history, and only for the entries that its own callback has.
+only the numbers from a history, and only for the entries that its own callback has. Text could also
+be a secret, so only its hash is sent, which is enough to warn of a difference.
 """
 
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import itertools
 import math
 from collections.abc import Iterable
@@ -56,10 +58,11 @@ def callback_part(
         for key in peer_state.keys() - received.settings_of(callback):
             with contextlib.suppress(KeyError, MalformedError):
                 state[key] = _with_numbers(state[key], peer_state[key])
+        as_sent = _with_hashed_text(state)
         skipped = [
             key
             for key, value in peer_state.items()
-            if key not in DESCRIPTIONS and not _is_same(state.get(key, MISSING), value)
+            if key not in DESCRIPTIONS and not _is_same(as_sent.get(key, MISSING), value)
         ]
         load(state)
         if skipped:
@@ -71,7 +74,7 @@ def callback_part(
                 skipped,
             )
 
-    return HistoryPart(name, save, load_numbers)
+    return HistoryPart(name, lambda: _with_hashed_text(save()), load_numbers)
 
 
 def metrics_in(entry: dict[Any, Any]) -> dict[str, Any]:
@@ -152,6 +155,17 @@ def _decode(value: object) -> object:
     if tag == "tensor":
         return torch.tensor(received.scalar(items[0]), device="cpu")
     return CONTAINERS[tag](map(_decode, items))
+
+
+def _with_hashed_text(value: Any) -> Any:  # noqa: ANN401 (a state can hold anything)
+    """Replaces all text in a state with its hash, except for the keys of dicts."""
+    if isinstance(value, str):
+        return hashlib.sha256(value.encode(errors="surrogatepass")).hexdigest()[:16]
+    if type(value) is dict:
+        return {key: _with_hashed_text(item) for key, item in value.items()}
+    if type(value) in CONTAINERS.values():
+        return type(value)(map(_with_hashed_text, value))
+    return value
 
 
 def _is_number(value: object) -> bool:

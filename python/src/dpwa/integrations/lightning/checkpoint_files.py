@@ -75,6 +75,8 @@ class CheckpointFiles:
         self._callback = callback
         #: The paths that the callback has listed in this worker, and so belong to the run.
         self._listed: set[str] = set()
+        #: Those of them that were not on this disk when a peer named them.
+        self._absent: set[str] = set()
         #: The stamps from the last adoption. They stand in for the files that are not on this disk.
         self._adopted_stamps: dict[str, int | None] = {}
         #: After a resume, the best checkpoint may be in another folder.
@@ -113,6 +115,10 @@ class CheckpointFiles:
 
     def has_listed(self, path: str) -> bool:
         return path in self._listed
+
+    def may_delete(self, path: str) -> bool:
+        """Returns false for a file that another job has written under a name that a peer chose."""
+        return path not in self._absent or files.has_stamp(path, self._adopted_stamps.get(path))
 
     def _last_path(self) -> str:
         """Returns the path of ``last.ckpt``, even before the callback has written it.
@@ -188,6 +194,8 @@ class CheckpointFiles:
             return self._resumed_best
         if self._can_be_of_run(path, file.stamp, usual_path):
             self._listed.add(path)
+            if not files.has_stamp(path, file.stamp):
+                self._absent.add(path)
             return path
         return os.path.join(self._folder, ELSEWHERE, *file.name.split("/"))
 

@@ -14,6 +14,7 @@ import os
 import time
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
+import fsspec
 import torch
 
 from ..._native import received
@@ -112,6 +113,9 @@ class LightningMainProcess(MainProcessRole[State]):
 
     def _belongs_to_run(self, path: str) -> bool:
         return any(one.has_listed(path) for one in self._files)
+
+    def may_delete(self, path: str) -> bool:
+        return path in self._written or all(one.may_delete(path) for one in self._files)
 
     def export_state(self) -> State:
         return State(
@@ -229,9 +233,10 @@ def _is_absent(path: str) -> bool:
 
 def _append_to_csv(logger: CSVLogger) -> None:
     """Trick: a ``CSVLogger`` deletes an existing file. This makes it adopt the file's columns."""
+    filesystem, path = fsspec.core.url_to_fs(os.path.join(logger.log_dir, "metrics.csv"))
     # If the file is missing or empty, there is nothing to continue.
     with contextlib.suppress(OSError, StopIteration):
-        with open(os.path.join(logger.log_dir, "metrics.csv"), newline="") as file:
+        with filesystem.open(path, "r", newline="") as file:
             columns = next(csv.reader(file))
         with internals.keeping_csv_file(logger):
             logger.experiment.metrics_keys = columns

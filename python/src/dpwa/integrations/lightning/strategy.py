@@ -198,6 +198,10 @@ class DpwaStrategy(LateBase):
 
         self._session.core.merge().save(filepath, write, all_ranks=True)
 
+    def remove_checkpoint(self, filepath: str | Path) -> None:
+        if not self._is_at(FitStage.TRAINING) or self._fit.main_process.may_delete(str(filepath)):
+            super().remove_checkpoint(filepath)
+
     def load_checkpoint(self, *args: Any, **kwargs: Any) -> dict[str, Any]:
         checkpoint = super().load_checkpoint(*args, **kwargs)
         # Only a sharded optimizer needs this entry, and its strategy loads after setup().

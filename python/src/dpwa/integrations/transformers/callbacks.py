@@ -71,7 +71,7 @@ class TrainerHistory(History):
             self.publish()
 
     def _recent_log(self) -> list[dict[str, Any]]:
-        return recent_entries(self._state.log_history)
+        return [metrics_in(entry) for entry in recent_entries(self._state.log_history)]
 
     def _extend_log(self, log: list[dict[str, Any]]) -> None:
         """Adds a peer's entries between this worker's checkpoint and the step at which it joins."""

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import shutil
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Callable, NamedTuple
 
@@ -12,7 +15,7 @@ from ..._native import received
 from ..._native.engine import LOGGER
 from ..._patches.members import replaced
 from .. import standby
-from ..files import stamp_of
+from ..files import add_salt, salt_of, stamp_of
 from ..main_process import ABSENT_STAMP, MainProcessRole
 from ..session import Session
 from . import checkpoints, internals
@@ -34,8 +37,10 @@ class CheckpointState(NamedTuple):
 class TrainerMainProcess(MainProcessRole[CheckpointState]):
     """Keeps the numbers, the rotation and the best checkpoint right when the role moves."""
 
-    def __init__(self, trainer: Trainer, session: Session) -> None:
+    def __init__(self, trainer: Trainer, session: Session, patches: contextlib.ExitStack) -> None:
         self._trainer = trainer
+        #: It is closed when the Trainer's loop returns.
+        self._patches = patches
         self._folder = Path(trainer.args.output_dir)
         #: The number of the run's latest checkpoint, whichever worker has written it.
         self._latest_step = int(trainer.state.global_step)
@@ -88,6 +93,7 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         # the role and write a new best checkpoint, which this Trainer would not know to keep.
         with replaced(args, "save_total_limit", None):
             save()
+        self._lead("add a salt to a checkpoint", lambda: add_salt(self._latest_checkpoint))
         self.publish(os.path.join(args.output_dir, checkpoints.name_of(self._latest_step)))
 
         still_has_role = self.update_role()
@@ -132,6 +138,25 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         absent = self.report_absent_best()
         if absent:
             self._forget_best_checkpoint()
+        if self._session.has_peers and self._trainer.args.save_total_limit == 1:
+            self._patches.enter_context(self._keeping_only_best())
+
+    @contextlib.contextmanager
+    def _keeping_only_best(self) -> Iterator[None]:
+        """Deletes all checkpoints of this run but the best one, once the Trainer has loaded that.
+
+        Trick: the Trainer's own cleanup is turned off, because it deletes every folder whose name
+        begins with ``checkpoint-``, and a peer can cause it by naming a best checkpoint.
+        """
+        args = self._trainer.args
+        with replaced(args, "save_total_limit", None):
+            yield
+        best = self._best_path()
+        if not (args.should_save and os.path.exists(best)):
+            return
+        for path in checkpoints.list_checkpoints(self._folder):
+            if self._belongs_to_run(path) and path.resolve() != Path(best).resolve():
+                shutil.rmtree(path, ignore_errors=True)
 
     def _is_final_checkpoint_due(self) -> bool:
         if self._trainer.args.save_strategy not in ("steps", "epoch"):
@@ -206,7 +231,7 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         """Finds out whether an earlier main process of the run has written to ``output_dir``.
 
         Its word is not enough, because the rotation would then delete the checkpoints of another
-        run. It has to know the content of one of them.
+        run. It has to know the content of one of them, including its salt.
         """
         if self._is_folder_of_run:
             return
@@ -214,8 +239,8 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         for record in (self._inherited, self._record):
             stamps |= {record.last, *(origin.stamp for origin in record.best)}
         stamps -= {None, ABSENT_STAMP}
-        found = checkpoints.list_checkpoints(self._folder)
-        self._is_folder_of_run = any(stamp_of(str(path)) in stamps for path in found)
+        found = map(str, checkpoints.list_checkpoints(self._folder))
+        self._is_folder_of_run = any(salt_of(path) and stamp_of(path) in stamps for path in found)
 
     def _belongs_to_run(self, path: str | Path) -> bool:
         checkpoint = Path(path)

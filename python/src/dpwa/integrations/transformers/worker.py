@@ -168,7 +168,7 @@ class TrainerWorker:
             divided = TrainerAccumulation(trainer, training.core.feed.split, self.patches)
             self.patches.enter_context(replaced(self, "divided", divided))
 
-        main_process = TrainerMainProcess(trainer, session)
+        main_process = TrainerMainProcess(trainer, session, self.patches)
         callbacks = trainer.callback_handler.callbacks
         session.begin(state.global_step, has_tracker=any(map(is_tracker, callbacks)))
 
