@@ -127,6 +127,9 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
     {
         // A safetensors file needs these two names for itself, so a relay could never save such a model.
         Untrusted.Require(fields.Name is { Length: <= MaxNameLength } and not ("__metadata__" or "dpwa.sha256"));
+
+        // Other programs print the names in a pulled file. White space stays, because a name may come from a line of a file.
+        Untrusted.Require(!fields.Name.Any(character => char.IsControl(character) && !char.IsWhiteSpace(character)));
         Untrusted.Require(fields.Shape.Count <= MaxDimensions && fields.Shape.All(dimension => dimension > 0));
         Untrusted.Require(fields is { Type: not Schema.ElementType.Unspecified, Role: not Schema.TensorRole.Unspecified });
         var type = (ElementType)Untrusted.Known(fields.Type);

@@ -29,6 +29,12 @@ public sealed class ManifestTests
     [InlineData("dpwa.sha256")]
     public void A_tensor_that_no_file_can_hold_is_rejected(string name) => Assert.Null(Received(name, pieceSize: 1 << 18, elements: 16));
 
+    [Theory]
+    [InlineData("heads.größe\n.weight", true)]
+    [InlineData("\u001b]0;title\u0007", false)]
+    public void A_name_cannot_control_a_terminal(string name, bool isAccepted) =>
+        Assert.Equal(isAccepted, Received(name, pieceSize: 1 << 18, elements: 16) is not null);
+
     private static Manifest? Received(string name, int pieceSize, long elements)
     {
         var layout = new ParameterLayout([new(name, [elements], ElementType.Float32, TensorRole.Parameter)]) { PieceSize = pieceSize };
