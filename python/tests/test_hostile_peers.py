@@ -10,6 +10,7 @@ import string
 import types
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import markers
 import torch
@@ -254,6 +255,13 @@ class Lightning(TwoMachines):
             shutil.rmtree(self.folder / "rented/lightning_logs")
 
     @markers.slow
+    def test_a_folder_that_begins_with_a_tilde_is_protected_too(self):
+        folder = "home/lightning_logs/version_0/checkpoints"
+        self.plant(f"{folder}/step=5000.ckpt", f"{folder}/last.ckpt")
+        self.team(2).run(fit_in_home, None, None)
+        self.assert_unharmed()
+
+    @markers.slow
     def test_a_peer_cannot_name_a_checkpoint_that_another_job_writes_later(self):
         (self.folder / "pc/out").mkdir(parents=True)
         self.team(2).run(fit_beside_another_job, None, None)
@@ -477,6 +485,16 @@ def fit_with_own_logger(me, protocol):
     os.chdir("pc" if me.rank else "rented")
     logger = OwnLogger(protocol + os.getcwd())
     fit_in_turn(me, ModelCheckpoint("out", every_n_train_steps=20), [logger])
+
+
+def fit_in_home(me, _):
+    from lightning.pytorch.callbacks import ModelCheckpoint
+    from lightning.pytorch.loggers import CSVLogger
+
+    claim(me, record_with([[[0, ["step=5000.ckpt", None], ["last.ckpt", None], []]], [0]]))
+    saving = ModelCheckpoint(filename="{step}", every_n_train_steps=20, save_last=True)
+    with mock.patch.dict(os.environ, HOME=os.path.abspath("home")):
+        fit_in_turn(me, saving, [CSVLogger("~" if me.rank else "rented")])
 
 
 def fit_beside_another_job(me, _):

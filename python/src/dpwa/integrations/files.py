@@ -1,4 +1,7 @@
-"""Finds and recognizes checkpoints in this worker's folders, which may be in a bucket."""
+"""Finds and recognizes checkpoints in this worker's folders, which may be in a bucket.
+
+Lightning expands a leading ``~`` only when it opens a file, so these functions expand it too.
+"""
 
 from __future__ import annotations
 
@@ -32,12 +35,16 @@ def name_in(folder: str, path: str) -> str:
 
 def is_inside(folder: str, path: str) -> bool:
     """Returns false if a path within a folder leaves it through a symbolic link."""
-    return is_url(folder) or Path(os.path.realpath(folder)) in Path(os.path.realpath(path)).parents
+    return is_url(folder) or _resolve(folder) in _resolve(path).parents
+
+
+def _resolve(path: str) -> Path:
+    return Path(os.path.realpath(os.path.expanduser(path)))
 
 
 def exists(path: str) -> bool:
     if not is_url(path):
-        return os.path.lexists(path)
+        return os.path.lexists(os.path.expanduser(path))
     import fsspec
 
     bucket, key = fsspec.core.url_to_fs(path)
@@ -83,6 +90,7 @@ def _read_end(path: str) -> bytes:
         if not bucket.isfile(key):
             raise FileNotFoundError(path)
         return bucket.cat_file(key, start=max(0, bucket.size(key) - STAMPED_BYTES))
+    path = os.path.expanduser(path)
     with open(path, "rb") as file:
         file.seek(max(0, os.path.getsize(path) - STAMPED_BYTES))
         return file.read()

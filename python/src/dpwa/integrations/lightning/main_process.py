@@ -18,7 +18,7 @@ import fsspec
 import torch
 
 from ..._native import received
-from ..files import is_url
+from ..files import exists, is_url
 from ..history import History, HistoryPart, callback_part, metrics_in
 from ..main_process import MainProcessRole
 from ..session import Session
@@ -228,7 +228,7 @@ def _decode_versions(value: object) -> list[int | None]:
 
 
 def _is_absent(path: str) -> bool:
-    return not is_url(path) and not os.path.exists(path)
+    return not is_url(path) and not exists(path)
 
 
 def _append_to_csv(logger: CSVLogger) -> None:
