@@ -3,18 +3,20 @@
 RollbackTests.cs tests the rules.
 """
 
+import json
 import os
 import time
 from pathlib import Path
 
 import markers
 import torch
-from teams import TIMEOUT, needs
+from teams import TIMEOUT, InFolder, needs
 from test_replacement import Replacing
 from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
+from dpwa._training.rollback import state_in
 
 STEPS = 120
 EVERY = 20
@@ -108,6 +110,22 @@ def with_loop(net, checkpoint):
     loader.finish()
 
 
+@needs()
+class StateInFile(InFolder):
+    def test_the_engines_state_is_found_without_unpickling(self):
+        net = Net(hangs=False)
+        optimizer = torch.optim.SGD(net.parameters(), 0.01)
+        loader = dpwa.join(net, optimizer, DataLoader(DATA, 8), steps=1)
+        for _ in loader:
+            optimizer.step()
+            saved = optimizer.state_dict()
+        loader.finish()
+        torch.save(saved, self.folder / "optimizer.pt")
+
+        expected = json.loads(saved["param_groups"][0]["dpwa"])["worker"]
+        self.assertEqual(expected, state_in(self.folder / "optimizer.pt"))
+
+
 @needs("transformers", "accelerate", "lightning")
 class Rollback(Replacing):
     def lose_run(self, program):
@@ -160,9 +178,8 @@ class Rollback(Replacing):
     def test_save_total_limit_spares_the_checkpoint_of_a_rollback(self):
         self.lose_run(with_trainer)
 
-        self.assertEqual(
-            "trained", self.resume(self.relay(self.folder), with_trainer, "out/checkpoint-20")
-        )
+        new_run = self.relay(self.folder, keeps=False)
+        self.assertEqual("trained", self.resume(new_run, with_trainer, "out/checkpoint-20"))
 
         self.assertEqual(
             {"checkpoint-20", "checkpoint-100", "checkpoint-120"},

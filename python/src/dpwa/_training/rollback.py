@@ -19,8 +19,8 @@ from typing import NamedTuple
 from .._native import abi
 from ..worker import Worker
 
-# The text of dpwa_save: a version, the clock, the step, and the run in Base64.
-ENGINE_STATE = r"\d [\d.E+-]+ \d+ [A-Za-z0-9+/=]{40,}"
+# Finds the engine's state in the JSON of a SavedRun. Its format is the engine's business.
+ENGINE_STATE = r'"worker": "([^"]+)", "steps": '
 
 # A file with more bytes besides its tensors is a dataset.
 MAX_PICKLE = 64 << 20
@@ -62,7 +62,7 @@ def state_in(file: Path) -> str:
         for text in _strings_in(file):
             found = re.search(ENGINE_STATE, text)
             if found:
-                return found[0]
+                return found[1]
     return ""
 
 
