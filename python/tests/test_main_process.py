@@ -33,9 +33,10 @@ BEST = dict(
 @needs("transformers", "accelerate")
 class Trainer(InFolder):
     @markers.slow
-    def test_with_a_limit_of_1_only_the_best_checkpoint_remains(self):
-        _, (best, limit) = self.team(2).run(keep_only_best, None, None)
-        self.assertEqual(([Path(best).name], 1), (os.listdir(self.folder / "out"), limit))
+    def test_with_a_limit_of_1_only_the_best_checkpoint_remains_when_the_training_ends(self):
+        _, (best, seen) = self.team(2).run(keep_only_best, None, None)
+        self.assertEqual([[Path(best).name], 1], seen)
+        self.assertTrue((self.folder / best / "dpwa_salt.txt").exists())
 
     def test_a_replacement_continues_the_best_checkpoint_the_rotation_and_the_log(self):
         _, ((best, steps, printed), warnings) = self.team(2).run(train_in_turn, ".", ".")
@@ -204,10 +205,16 @@ def rotate(me, _):
 
 
 def keep_only_best(me, _):
+    def ended(args, *_):
+        seen.extend([os.listdir("out"), args.save_total_limit])
+
+    seen = []
     trainer = trainer_of(me, in_turn(me), **BEST, save_total_limit=1)
-    trainer.add_callback(callback(on_step_begin=lambda *_: take_over(me, trainer.dpwa)))
+    trainer.add_callback(
+        callback(on_step_begin=lambda *_: take_over(me, trainer.dpwa), on_train_end=ended)
+    )
     trainer.train()
-    return trainer.state.best_model_checkpoint, trainer.args.save_total_limit
+    return trainer.state.best_model_checkpoint, seen
 
 
 def compare_rank(me, _):

@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING, Any
 from torch.utils.data import SequentialSampler
 
 from ..._frameworks import require_members
+from ..._native.engine import LOGGER
 from ..._process import identity
 from ...data import share_of
 from ...training import Training
+from .. import files
 from ..counters import make_plain
 from ..session import Session
 from . import internals, package
@@ -201,6 +203,8 @@ class DpwaStrategy(LateBase):
     def remove_checkpoint(self, filepath: str | Path) -> None:
         if not self._is_at(FitStage.TRAINING) or self._fit.main_process.may_delete(str(filepath)):
             super().remove_checkpoint(filepath)
+        elif self.is_global_zero and files.exists(str(filepath)):
+            LOGGER.warning("%s is not deleted, because it may belong to another run.", filepath)
 
     def load_checkpoint(self, *args: Any, **kwargs: Any) -> dict[str, Any]:
         checkpoint = super().load_checkpoint(*args, **kwargs)

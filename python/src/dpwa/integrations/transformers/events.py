@@ -130,6 +130,13 @@ class RunEvents(CallbackHandler):
         self.worker.is_after_epoch = True
         return super().on_epoch_end(args, state, control, **options)
 
+    def on_train_end(
+        self, args: TrainingArguments, state: TrainerState, control: TrainerControl, **options: Any
+    ) -> TrainerControl:
+        if self.worker.trainer.dpwa:
+            self.worker.run.main_process.clean_up()
+        return super().on_train_end(args, state, control, **options)
+
     def call_event(
         self,
         event: str,

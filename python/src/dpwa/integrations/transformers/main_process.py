@@ -39,8 +39,8 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
 
     def __init__(self, trainer: Trainer, session: Session, patches: contextlib.ExitStack) -> None:
         self._trainer = trainer
-        #: It is closed when the Trainer's loop returns.
-        self._patches = patches
+        #: :meth:`clean_up` closes it, or else the exception that ends the Trainer's loop.
+        self._cleanup = patches.enter_context(contextlib.ExitStack())
         self._folder = Path(trainer.args.output_dir)
         #: The number of the run's latest checkpoint, whichever worker has written it.
         self._latest_step = int(trainer.state.global_step)
@@ -93,12 +93,20 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         # the role and write a new best checkpoint, which this Trainer would not know to keep.
         with replaced(args, "save_total_limit", None):
             save()
-        self._lead("add a salt to a checkpoint", lambda: add_salt(self._latest_checkpoint))
         self.publish(os.path.join(args.output_dir, checkpoints.name_of(self._latest_step)))
 
         still_has_role = self.update_role()
         if still_has_role and (args.save_total_limit or 0) > 0:
             self._lead("delete old checkpoints", self._rotate)
+
+    def add_salt_to(self, folder: str | None) -> None:
+        """Adds the salt if a model was saved into the latest checkpoint.
+
+        That happens before the checkpoint is complete, so its stamp never changes.
+        """
+        is_checkpoint = folder is not None and Path(folder) == self._latest_checkpoint
+        if is_checkpoint and self._session.has_peers and self._trainer.is_world_process_zero():
+            add_salt(self._latest_checkpoint)
 
     def _move_earlier_run(self) -> None:
         """Keeps an earlier run's checkpoints from being overwritten, rotated out or resumed."""
@@ -139,7 +147,11 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         if absent:
             self._forget_best_checkpoint()
         if self._session.has_peers and self._trainer.args.save_total_limit == 1:
-            self._patches.enter_context(self._keeping_only_best())
+            self._cleanup.enter_context(self._keeping_only_best())
+
+    def clean_up(self) -> None:
+        """Deletes the checkpoints that the Trainer would have deleted before ``on_train_end``."""
+        self._cleanup.close()
 
     @contextlib.contextmanager
     def _keeping_only_best(self) -> Iterator[None]:

@@ -303,6 +303,8 @@ def save_model(worker: TrainerWorker, original: Function, *args: Any, **kwargs: 
         _save_final_model(worker, original, call)
     elif worker.session.is_main:
         call.send_to(original)
+        if training is not None and call.is_internal:
+            worker.run.main_process.add_salt_to(call.output_dir)
 
 
 def _save_final_model(
