@@ -24,6 +24,7 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from dpwa.adapters.numpy import DpwaNumpyAdapter
+from dpwa.data._position import Position
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 
@@ -81,6 +82,15 @@ class CommonLoop(unittest.TestCase):
             operator.attrgetter("outcome", "stopped_by", "stop_reason")(results[0].summary),
         )
         self.assertEqual(results[0].summary, pickle.loads(pickle.dumps(results[0])).summary)
+
+
+class EndOfLoop(unittest.TestCase):
+    def test_the_loop_goes_on_while_the_engine_repeats_steps_at_a_progress_of_1(self):
+        for continues, held, expected in (1, [], False), (1, ["short"], True), (0, [], True):
+            position = mock.Mock(steps=120, _feed=mock.Mock(held=held), _clock_at=lambda _: 120)
+            step = mock.Mock(continues=continues, position=mock.Mock(progress=1))
+            Position.move_to_step(position, step)
+            self.assertEqual(expected, position.is_complete)
 
 
 class Process(unittest.TestCase):

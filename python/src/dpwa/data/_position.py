@@ -28,7 +28,7 @@ class Position:
         has_plan: Whether the run has a length, in steps or in epochs.
         metrics: The position and the totals of all workers, as the script sees them.
         clock_before: The global step before this worker's last step. The training sets it.
-        is_complete: Whether the plan has no samples left.
+        is_complete: Whether the plan has no samples left, apart from held batches.
         loop_epoch: With :func:`dpwa.join`, the epoch of the run at which the script's current
             epoch began. It is fractional after a ``break``.
         is_in_loop: Whether the script is iterating over the loader of :func:`dpwa.join`.
@@ -77,7 +77,9 @@ class Position:
     def move_to_step(self, step: abi.StepState) -> None:
         """Moves to the position that the engine has reported for a step."""
         position = step.position
-        self.is_complete = position.progress >= 1
+        # At a progress of 1, the engine continues for held batches, or to repeat a few lost steps.
+        is_repeating = step.continues and not self._feed.held
+        self.is_complete = position.progress >= 1 and not is_repeating
         clock = self._clock_at(position)
         if abs(clock - round(clock)) < TOLERANCE:
             clock = round(clock)
