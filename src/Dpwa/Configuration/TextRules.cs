@@ -9,7 +9,7 @@ namespace Dpwa.Configuration;
 /// </summary>
 internal static class TextRules
 {
-    private const int MaxBytes = 255;
+    public const int MaxBytes = 255;
 
     public static string? NotEmpty(string value) => string.IsNullOrWhiteSpace(value) ? "is empty" : null;
 

@@ -1,5 +1,6 @@
 using System.Net.Security;
 using System.Security.Cryptography.X509Certificates;
+using Dpwa.Configuration;
 using Dpwa.Transport.Security;
 
 namespace Dpwa.Transport.Sockets;
@@ -10,9 +11,6 @@ namespace Dpwa.Transport.Sockets;
 /// <param name="time">The clock for its validity.</param>
 internal sealed class PeerCertificate(string remote, string? expected, TimeProvider time)
 {
-    /// <summary>No worker has a longer name, and each connection keeps the name of its peer.</summary>
-    private const int MaxNameLength = 255;
-
     public string Name { get; private set; } = "";
 
     /// <summary>The fault that was found. Nothing is valid until it has been checked.</summary>
@@ -31,7 +29,9 @@ internal sealed class PeerCertificate(string remote, string? expected, TimeProvi
             return IdentityFailures.Detected(remote, IdentityFault.NoCertificate);
         if (errors.HasFlag(SslPolicyErrors.RemoteCertificateChainErrors))
             return ChainFault(chain);
-        if (Certificates.NameOf(certificate) is not { Length: > 0 and <= MaxNameLength } name)
+
+        // No worker has a longer name, and each connection keeps the name of its peer.
+        if (Certificates.NameOf(certificate) is not { Length: > 0 and <= TextRules.MaxBytes } name)
             return IdentityFailures.Detected(remote, IdentityFault.OtherUse, "its subject is not a single name");
         if (expected is not null && name != expected)
             return IdentityFailures.Detected(remote, IdentityFault.OtherName, name);
