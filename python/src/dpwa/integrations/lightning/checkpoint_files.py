@@ -192,20 +192,22 @@ class CheckpointFiles:
         is_resumed_best = file.name == os.path.basename(self._resumed_best)
         if is_resumed_best and files.has_stamp(self._resumed_best, file.stamp):
             return self._resumed_best
-        if self._can_be_of_run(path, file.stamp, usual_path):
-            self._listed.add(path)
-            if not files.has_stamp(path, file.stamp):
-                self._absent.add(path)
-            return path
-        return os.path.join(self._folder, ELSEWHERE, *file.name.split("/"))
 
-    def _can_be_of_run(self, path: str, stamp: int | None, usual_path: str) -> bool:
-        """Returns whether the callback could have chosen a path, and no other file is there."""
+        elsewhere = os.path.join(self._folder, ELSEWHERE, *file.name.split("/"))
+        if not self._could_choose(path, usual_path):
+            return elsewhere
+        if not files.exists(path):
+            self._absent.add(path)
+        elif not files.has_stamp(path, file.stamp):
+            return elsewhere
+        self._listed.add(path)
+        return path
+
+    def _could_choose(self, path: str, usual_path: str) -> bool:
+        """Returns whether the callback could have chosen a path."""
         if VARIABLE_PARTS.sub("", path) != VARIABLE_PARTS.sub("", usual_path):
             return False
-        if not files.is_inside(self._folder, path):
-            return False
-        return not files.exists(path) or files.has_stamp(path, stamp)
+        return files.is_inside(self._folder, path)
 
     def adopt(self, listed: FileList, paths: dict[str, str]) -> None:
         """Gives the callback a list, whose names :meth:`locate` has turned into ``paths``."""
