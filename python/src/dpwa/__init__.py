@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from ._native.engine import ConfigurationError
 from ._process.identity import WorkerInfo, is_main_process, main_process_first, worker_info
+from .factors import StepFactors
 from .launch import init
 from .methods import OneWayMethod, WeightBlock
 from .metrics import Metrics
@@ -26,6 +27,7 @@ __all__ = [
     "OneWayMethod",
     "RunSummary",
     "SimulatedWorker",
+    "StepFactors",
     "Training",
     "UpdateResult",
     "WeightBlock",

@@ -10,6 +10,7 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from typing import Any
 
 import torch
+from torch.utils.data import DataLoader
 
 from . import launch
 from ._native.engine import LOGGER, tell
@@ -17,6 +18,7 @@ from ._process import common_seed, identity
 from ._process.options import with_environment
 from ._training.batch_counts import BatchCounts
 from ._training.core import Stage
+from ._training.unmarked_steps import UnmarkedSteps
 from .data import Feed, divide, length_of, steps_per_epoch
 from .data._position import TOLERANCE
 from .result import MergeResult
@@ -26,7 +28,7 @@ from .training import Training
 
 def join(
     model: torch.nn.Module | Sequence[torch.nn.Module],
-    optimizer: torch.optim.Optimizer | Sequence[torch.optim.Optimizer],
+    optimizer: object,
     loader: Iterable[Any],
     epochs: int | None = None,
     *,
@@ -48,7 +50,8 @@ def join(
 
     Args:
         model: The model, or a list of models.
-        optimizer (Optimizer | list[Optimizer]): The optimizer, or a list of optimizers.
+        optimizer (Optimizer | list[Optimizer]): The optimizer, or a list of optimizers. For one
+            that is not PyTorch's, see :meth:`dpwa.Training.step`.
         loader (DataLoader): A ``DataLoader`` over the whole dataset, with this worker's batch size.
             It needs no ``DistributedSampler``.
         epochs: The number of epochs that your loop runs. Pass either this or ``steps``.
@@ -59,7 +62,7 @@ def join(
             its own dataset; the sizes can differ. Default: ``True``, unless the sampler already
             shards the data, as a ``DistributedSampler`` does.
         seed: The seed for shuffling the data. All workers use the first worker's seed.
-        **options: The keyword arguments of :class:`dpwa.Training`: ``scheduler``,
+        **options: The keyword arguments of :class:`dpwa.Training`: ``algorithm``, ``scheduler``,
             ``scheduler_interval``, ``steps_done``, ``ddp_ranks``, ``scale_lr``, ``ema``,
             ``include``, ``exclude``, ``include_frozen``, ``method``, ``name`` and ``config_file``.
             ``dpwa run --help`` lists the names of the methods.
@@ -188,6 +191,24 @@ class Loader:
         """Stops the run for all workers. See :meth:`dpwa.Training.stop`."""
         self.training.stop(reason)
 
+    def reset(self) -> None:
+        """Starts the loader's processes again, so that they see a change of the dataset.
+
+        They otherwise keep running from one epoch to the next. Call it between two epochs. The
+        batches that they have prefetched are drawn again.
+        """
+        if self._batches is not None:
+            self._batches.close()
+
+    def as_dataloader(self) -> DataLoader:
+        """Returns a ``DataLoader`` with the same batches, for a trainer that accepts no other type.
+
+        If the trainer reads at most ``len()`` batches per epoch, as Keras does, pass
+        ``ddp_ranks=1`` to :func:`dpwa.join`. The length is then that of the whole dataset, so that
+        it does not limit a fast worker.
+        """
+        return _DataLoaderView(self)
+
     def _fractional_epoch(self) -> float:
         if self._feed.steps_per_epoch:
             return math.ceil(self._position.clock) / self._feed.steps_per_epoch
@@ -254,6 +275,7 @@ class Loader:
         reader = object()
         has_stepped = False
         batches = 0  # since the last step
+        unmarked_steps = UnmarkedSteps(self._core)
         while True:
             steps_before = training.steps_taken
             yield self._next(reader)
@@ -268,6 +290,8 @@ class Loader:
                     self._batch_counts.check_first_step(batches)
                 has_stepped = True
                 batches = 0
+            elif not has_stepped:
+                unmarked_steps.check()
 
             if training.done or self._position.is_complete:
                 break
@@ -380,3 +404,17 @@ class Loader:
                     "The loader yielded no batches for this worker. Make sure that it is not "
                     "empty and can be iterated over more than once."
                 )
+
+
+class _DataLoaderView(DataLoader):
+    """The result of :meth:`Loader.as_dataloader`."""
+
+    def __init__(self, loader: Loader) -> None:
+        super().__init__(loader.dataset, loader.batch_size)
+        self._loader = loader
+
+    def __iter__(self) -> Iterator[Any]:  # type: ignore[override]
+        return iter(self._loader)
+
+    def __len__(self) -> int:
+        return len(self._loader)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from collections.abc import Sequence
 from typing import Any
@@ -13,10 +14,11 @@ from ._frameworks import tell_of_untested_versions
 from ._process import common_seed
 from ._process.options import with_environment
 from ._training.core import Stage, TrainingCore
-from ._training.recipe import Recipe, as_list, unwrap
+from ._training.recipe import Recipe, as_list, optimizers_for
 from .adapters.pytorch import DpwaPyTorchAdapter
 from .data import Feed, workers_per_step
 from .data._position import TOLERANCE
+from .factors import StepFactors
 from .metrics import Metrics
 from .result import MergeResult, RunSummary
 
@@ -48,8 +50,12 @@ class Training:
             several, a step ends when all of them have stepped, or else at the end of your loop's
             iteration: at the loader's next batch or, without a loader, when you read :attr:`done`.
             This ensures that the model is never averaged between a forward and a backward pass.
+            An optimizer that is not PyTorch's also needs ``algorithm`` and :meth:`step`.
         steps: The average number of optimizer steps per worker, which is the number that you would
             use with DDP. Pass ``math.inf`` for no limit.
+        algorithm: The algorithm of an optimizer that is not PyTorch's, which determines how its
+            settings are scaled: ``"adam"``, also for AdamW; ``"adaptive"`` for others that
+            normalize the gradient, such as RMSprop and Lion; or ``"sgd"``.
         scheduler (LRScheduler | Callable | None): A learning rate scheduler, created as for
             single-process training, or a list of them. You can also pass a function that maps the
             progress (0 to 1) to a multiplier of the initial learning rate. Keep calling a
@@ -92,8 +98,8 @@ class Training:
             island, only rank 0 can use it.
 
     Raises:
-        TypeError: If a scheduler's interval is unclear, or a scheduler or moving average is not
-            supported.
+        TypeError: If a scheduler's interval is unclear, or an optimizer, scheduler or moving
+            average is not supported.
         RuntimeError: If a process group exists that is not an island, or PyTorch is too old.
         ConfigurationError: If the configuration or a pattern is invalid.
 
@@ -112,9 +118,10 @@ class Training:
     def __init__(
         self,
         model: torch.nn.Module | Sequence[torch.nn.Module],
-        optimizer: torch.optim.Optimizer | Sequence[torch.optim.Optimizer],
+        optimizer: object,
         steps: float,
         *,
+        algorithm: str | None = None,
         scheduler: object = None,
         scheduler_interval: str | Sequence[str] | None = None,
         steps_done: int = 0,
@@ -132,7 +139,7 @@ class Training:
         recipe = Recipe(
             model=model,
             models=as_list(model),
-            optimizers=[unwrap(one) for one in as_list(optimizer)],
+            optimizers=optimizers_for(optimizer, algorithm, as_list(model)),
             schedulers=as_list(scheduler),
             scheduler_interval=scheduler_interval,
             ema=as_list(ema),
@@ -323,6 +330,24 @@ class Training:
         the progress does so.
         """
         self._core.begin()
+
+    def step(self) -> contextlib.AbstractContextManager[StepFactors]:
+        """Marks a step of an optimizer that is not PyTorch's, and gives the factors to apply.
+
+        Update the weights inside the ``with`` block. When it ends, Dpwa averages the model, as it
+        does after the ``step()`` of PyTorch's optimizers. A block that raises an exception does not
+        count as a step. See docs/guides/trainers.md.
+
+        Raises:
+            TypeError: If the optimizer is PyTorch's, whose steps Dpwa sees by itself.
+
+        Example::
+
+            with training.step() as factors, torch.no_grad():
+                for weight in model.parameters():
+                    weight -= 0.1 * factors.learning_rate * weight.grad
+        """
+        return self._core.marked_step()
 
     def stop(self, reason: str | None = None) -> None:
         """Stops the run for all workers, for example for early stopping.

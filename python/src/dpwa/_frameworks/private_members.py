@@ -180,6 +180,10 @@ LIGHTNING = [
     Row("_FabricDataLoader", ["_dataloader"]),
 ]
 
+ULTRALYTICS = [
+    Row("BaseTrainer", ["_close_dataloader_mosaic", "_handle_nan_recovery"]),
+]
+
 TABLES = {
     "torch": TORCH,
     "transformers": TRANSFORMERS,
@@ -187,4 +191,5 @@ TABLES = {
     "accelerate": ACCELERATE,
     "lightning": LIGHTNING,
     "pytorch_lightning": LIGHTNING,
+    "ultralytics": ULTRALYTICS,
 }

@@ -11,7 +11,7 @@ import sys
 
 from .._native.engine import tell
 
-#: The oldest and newest versions, as in tests/requirements-oldest.txt and tests/requirements.txt.
+#: The oldest and newest versions, as in the requirements files of the tests.
 TESTED = {
     "torch": ("2.6", "2.13"),
     "transformers": ("4.51", "5.17"),
@@ -19,6 +19,7 @@ TESTED = {
     "datasets": ("3.6", "5.0"),
     "lightning": ("2.5", "2.6"),
     "pytorch_lightning": ("2.5", "2.6"),
+    "ultralytics": ("8.4", "8.4"),
 }
 
 # The packages that this process has already reported as untested.

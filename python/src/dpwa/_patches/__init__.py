@@ -14,7 +14,7 @@ is the subject of ``integrations``.
 
 import sys
 
-from . import accelerate, lightning, transformers
+from . import accelerate, lightning, transformers, ultralytics
 from .imports import AfterImport
 
 # The patches that have not been applied yet, by the name of their module.
@@ -26,6 +26,7 @@ _pending = {
     "lightning_fabric.fabric": lightning.patch_fabric,
     "lightning.pytorch.trainer.trainer": lightning.patch_trainer,
     "pytorch_lightning.trainer.trainer": lightning.patch_trainer,
+    "ultralytics.engine.trainer": ultralytics.patch_trainer,
 }
 
 

@@ -66,6 +66,7 @@ class ConsistencyChecks:
         self._set_fingerprints(
             [
                 *fingerprints.of_optimizers(recipe.optimizers, is_resumed=recipe.steps_done > 0),
+                *fingerprints.of_foreign_optimizer(recipe),
                 *fingerprints.of_options(recipe, self._feed),
                 *fingerprints.of_lora(engine.net),
                 *fingerprints.of_weights(engine.unaveraged(), engine.exchanged.values()),

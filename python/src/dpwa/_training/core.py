@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import contextlib
 import enum
 import os
 import sys
@@ -20,6 +21,7 @@ from .._process.randomness import seed_all
 from ..adapters.pytorch import DpwaPyTorchAdapter
 from ..data import Feed, describe_samples
 from ..data._position import TOLERANCE, Position
+from ..factors import StepFactors
 from ..islands._adapter import IslandAdapter
 from ..islands._group import current_island
 from ..result import MergeResult
@@ -283,6 +285,18 @@ class TrainingCore:
     def observe_batch(self, batch: object) -> None:
         """Shows Dpwa a training batch, so that it notices if two workers get the same ones."""
         self._checks.batches.observe(batch)
+
+    def marked_step(self) -> contextlib.AbstractContextManager[StepFactors]:
+        """See :meth:`dpwa.Training.step`."""
+        optimizer = self.recipe.foreign_optimizer
+        if optimizer is None:
+            raise TypeError(
+                "training.step() is only for optimizers that are not PyTorch's. Call "
+                "optimizer.step() without it, because Dpwa sees and scales that by itself."
+            )
+        if self.stage is Stage.RELEASED:  # as a removed hook, it no longer has any effect
+            return contextlib.nullcontext(StepFactors(learning_rate=1, weight_decay=1, adam=None))
+        return self.rates.marked_step(optimizer)
 
     def _before_step(self, optimizer: torch.optim.Optimizer) -> None:
         if torch.cuda.is_initialized() and torch.cuda.is_current_stream_capturing():

@@ -53,6 +53,14 @@ def of_optimizers(
             yield _create(kind, f"{name} by group", _distinct_numbers(by_group))
 
 
+def of_foreign_optimizer(recipe: Recipe) -> Iterator[abi.Fingerprint]:
+    """Yields the learning rates of an optimizer that is not PyTorch's, unless it is resumed."""
+    optimizer = recipe.foreign_optimizer
+    if optimizer is not None and not recipe.steps_done:
+        rates = _distinct_numbers(optimizer.initial_rates)
+        yield _create(abi.LEARNING_RATE, "initial learning rate", rates)
+
+
 def of_options(recipe: Recipe, feed: Feed) -> Iterator[abi.Fingerprint]:
     """Yields those of Dpwa's options that change the training. The engine adds ``lr_factor``."""
     scales = recipe.scaling_mode(feed) != abi.MANUAL_SCALING

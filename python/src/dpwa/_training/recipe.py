@@ -10,6 +10,7 @@ import torch
 
 from .._native import abi
 from ..data import Feed
+from ..schedules._foreign import ForeignOptimizer
 
 
 @dataclasses.dataclass(frozen=True)
@@ -32,6 +33,12 @@ class Recipe:
         """Whether Dpwa may change the optimizer's settings, by its formula or ``--lr-factor``."""
         return self.scale_lr is None or self.scale_lr
 
+    @property
+    def foreign_optimizer(self) -> ForeignOptimizer | None:
+        """The optimizer, if it is not PyTorch's. The program then marks its steps."""
+        optimizer = self.optimizers[-1]
+        return optimizer if isinstance(optimizer, ForeignOptimizer) else None
+
     def scaling_mode(self, feed: Feed) -> int:
         """Returns how much of the formula in docs/concepts/recipes.md applies."""
         if not self.may_scale:
@@ -52,15 +59,40 @@ def as_list(value: object) -> list[Any]:
     return [value]
 
 
-def unwrap(optimizer: torch.optim.Optimizer) -> torch.optim.Optimizer:
-    """Returns the optimizer inside the wrappers of accelerate and Lightning, which run no hooks.
+def optimizers_for(
+    given: object, algorithm: str | None, models: Sequence[torch.nn.Module]
+) -> list[torch.optim.Optimizer]:
+    """Returns the optimizers that Dpwa hooks into, or the one that represents a foreign optimizer.
+
+    Raises:
+        TypeError: If an optimizer cannot be used, or does not go with the ``algorithm``.
+    """
+    optimizers = [_unwrap(one) for one in as_list(given)]
+    foreign = [one for one in optimizers if not isinstance(one, torch.optim.Optimizer)]
+    if not foreign:
+        if algorithm is not None:
+            raise TypeError(
+                "This is an optimizer of PyTorch, or a wrapper of one, so Dpwa sees its steps and "
+                "scales it. Remove the argument algorithm, and do not call training.step()."
+            )
+        return optimizers
+    if algorithm is None or len(optimizers) > 1:
+        raise TypeError(_explain_foreign(foreign[0]))
+    return [ForeignOptimizer(foreign[0], algorithm, models)]
+
+
+def _unwrap(optimizer: object) -> Any:  # noqa: ANN401 (it may be of any library)
+    """Returns the optimizer inside the wrappers of accelerate, Lightning and fastai.
+
+    They run no hooks themselves.
 
     Raises:
         TypeError: If the optimizer would undo the averaging.
     """
-    inner = getattr(optimizer, "optimizer", None)
-    if isinstance(inner, torch.optim.Optimizer):
-        return unwrap(inner)
+    for attribute in ("optimizer", "opt"):
+        inner = getattr(optimizer, attribute, None)
+        if isinstance(inner, torch.optim.Optimizer):
+            return _unwrap(inner)
     if any(kind.__name__ == "CPUOffloadOptimizer" for kind in type(optimizer).__mro__):
         raise TypeError(
             "Dpwa cannot use torchao's CPUOffloadOptimizer, because each of its steps overwrites "
@@ -69,3 +101,18 @@ def unwrap(optimizer: torch.optim.Optimizer) -> torch.optim.Optimizer:
             "bitsandbytes."
         )
     return optimizer
+
+
+def _explain_foreign(optimizer: object) -> str:
+    kind = type(optimizer)
+    problem = (
+        f"{kind.__module__}.{kind.__qualname__} is not a torch.optim.Optimizer, so Dpwa cannot "
+        "see its steps."
+    )
+    for name, value in getattr(optimizer, "__dict__", {}).items():
+        if isinstance(value, torch.optim.Optimizer):
+            return f"{problem} Pass the optimizer that it wraps, which is its attribute {name}."
+    return (
+        f'{problem} Pass it as the only optimizer, with algorithm="adam", "adaptive" or "sgd", and '
+        "run each of its steps in `with training.step() as factors`. See docs/guides/trainers.md."
+    )

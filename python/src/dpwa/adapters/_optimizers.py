@@ -244,9 +244,10 @@ def _unwrap(optimizer: object) -> torch.optim.Optimizer:
         if inner is not optimizer and hasattr(inner, "param_groups"):
             return _unwrap(inner)
     if not hasattr(optimizer, "param_groups"):
+        kind = type(optimizer)
         raise TypeError(
-            "Expected the optimizer to be a torch.optim.Optimizer, but got "
-            f"{type(optimizer).__name__}."
+            f"{kind.__module__}.{kind.__qualname__} is not a torch.optim.Optimizer. Omit the "
+            "argument optimizer, or use dpwa.Training, which accepts any optimizer."
         )
     return cast(torch.optim.Optimizer, optimizer)
 

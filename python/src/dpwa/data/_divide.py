@@ -95,9 +95,10 @@ def divide(
         return _Division(info, island, divide_data, seed, ddp_ranks).divide(loader)
     if info.world_size > 1 and divide_data is not False:
         raise TypeError(
-            f"Cannot shard this {type(loader).__name__} among the workers, because {problem}. Use "
-            "a plain DataLoader, or shard the data yourself with the rank and world size from "
-            "dpwa.init(), and pass divide_data=False."
+            f"Cannot shard this {type(loader).__name__} among the workers, because {problem}. Pass "
+            "a plain DataLoader over its dataset, as in docs/guides/trainers.md#the-data. Or shard "
+            "the data yourself with the rank and world size from dpwa.init(), and pass "
+            "divide_data=False."
         )
     return loader
 

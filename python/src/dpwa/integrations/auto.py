@@ -1,12 +1,13 @@
 """Applies the integrations to a program that does not mention Dpwa.
 
 ``dpwa run`` puts a ``sitecustomize`` module on the path of each worker, which calls :func:`patch`
-when the program imports a framework. That applies ``_patches``, and wraps three constructors, which
+when the program imports a framework. That applies ``_patches``, and wraps four constructors, which
 then do what the user would otherwise have written:
 
 - ``TrainingArguments`` calls ``dpwa.init()``.
 - The ``Trainer`` of transformers calls ``prepare_trainer()``.
 - The ``Trainer`` of Lightning gets a ``DpwaStrategy``.
+- The trainer of Ultralytics YOLO gets its overrides.
 
 The framework is only partly imported at that time, so the wrappers import the integrations later.
 """
@@ -31,6 +32,7 @@ from .lightning import package as lightning_package
 if TYPE_CHECKING:
     from lightning.pytorch.strategies import Strategy
     from transformers import Trainer, TrainingArguments
+    from ultralytics.engine.trainer import BaseTrainer
 
 # A program that has imported one of these uses Dpwa itself, and is not patched.
 OWN_USE = ("dpwa.transformers", "dpwa.lightning", "dpwa.adapters.pytorch", "dpwa.adapters.numpy")
@@ -44,6 +46,8 @@ def patch(module: ModuleType) -> None:
         wrap(module.TrainingArguments, "__post_init__", _create_arguments)
     elif name == "transformers.trainer":
         wrap(module.Trainer, "__init__", _create_trainer)
+    elif name == "ultralytics.engine.trainer":
+        wrap(module.BaseTrainer, "__init__", _create_yolo_trainer)
     elif name.endswith(".trainer.trainer"):
         package_name = name.removesuffix(".trainer.trainer")
         wrap(module.Trainer, "__init__", functools.partial(_create_lightning_trainer, package_name))
@@ -87,6 +91,19 @@ def _create_trainer(
         from .transformers import prepare_unchanged_trainer
 
         prepare_unchanged_trainer(trainer)
+
+
+# Ultralytics YOLO.
+
+
+def _create_yolo_trainer(
+    initialize: Callable[..., None], trainer: BaseTrainer, *args: Any, **kwargs: Any
+) -> None:
+    if _applies():
+        from . import ultralytics
+
+        ultralytics.prepare_unchanged_trainer(trainer)
+    initialize(trainer, *args, **kwargs)
 
 
 # Lightning.

@@ -31,6 +31,9 @@ from .._worker.handle import close_at_exit_of_child
 # The exit code by which shells report a process that SIGTERM has ended.
 TERMINATED = 128 + signal.SIGTERM
 
+# Dpwa's own cleanup for a process that exits without its exit handlers.
+at_exit = contextlib.ExitStack()
+
 
 def stand_by(training: TrainingCore) -> None:
     """Returns if this worker is to run the rest of the script. Otherwise, it ends the process.
@@ -144,5 +147,6 @@ def exit_now(training: TrainingCore, code: int) -> NoReturn:
         sys.stderr.flush()
         for child in multiprocessing.active_children():
             child.terminate()
+        at_exit.close()
     finally:
         os._exit(code)

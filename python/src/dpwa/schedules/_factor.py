@@ -6,18 +6,20 @@ and checkpoints only ever see the script's values.
 
 from __future__ import annotations
 
-import ctypes
+import contextlib
 import functools
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Callable
 
 import torch
 from torch.optim import Optimizer
 
-from .._native import abi, engine
+from .._native import abi
 from .._native.engine import LOGGER
 from .._native.library import STATISTICS
+from ..factors import StepFactors, scaled_betas
+from ._foreign import ForeignOptimizer
 from ._groups import ParamGroup, setting_like
 from ._hooks import StepArguments, StepHooks
 from ._kinds import has_decoupled_decay, is_torchao_adam, kind_of
@@ -96,6 +98,18 @@ class StepRates:
             if name.endswith(STATISTICS)
         ]
 
+    @contextlib.contextmanager
+    def marked_step(self, optimizer: ForeignOptimizer) -> Iterator[StepFactors]:
+        """Does around a block what the hooks do around the step of one of PyTorch's optimizers."""
+        self._before(optimizer)
+        self._apply(optimizer)
+        (group,) = optimizer.param_groups
+        adam = self._scale if self._scales_betas(self._kinds[optimizer]) else None
+        factors = StepFactors(group["lr"], group["weight_decay"], adam)
+        self._restore()
+        yield factors
+        self._after_step(optimizer)
+
     def remove(self) -> None:
         """Restores the script's settings, and removes the hooks from the optimizers."""
         self._restore()
@@ -164,14 +178,16 @@ class StepRates:
         if kind == self.kind:
             rate_factor *= scale.learning_rate
             scales_decay = kind != abi.SGD
-        scales_betas = kind == abi.ADAM and (scale.beta1_phase != 0 or scale.beta2_power > 1)
 
         for group in optimizer.param_groups:
             self._scale_rate(group, rate_factor)
             if scales_decay and has_decoupled_decay(optimizer, group):
                 self._scale_decay(optimizer, group, scale.weight_decay / size_factor)
-            if scales_betas:
+            if self._scales_betas(kind) and "betas" in group:
                 self._scale_betas(group)
+
+    def _scales_betas(self, kind: int) -> bool:
+        return kind == abi.ADAM and (self._scale.beta1_phase != 0 or self._scale.beta2_power > 1)
 
     def _size_factor(self, kind: int) -> float:
         """Returns the factor for the learning rate that weights this worker by its batch size.
@@ -199,8 +215,7 @@ class StepRates:
 
     def _scale_betas(self, group: ParamGroup) -> None:
         betas = group["betas"]
-        scaled = (ctypes.c_double * len(betas))(*map(float, betas))
-        engine.check(engine.load().dpwa_scale_betas(self._scale, scaled))
+        scaled = scaled_betas(self._scale, betas)
         if torch.is_tensor(group["lr"]) and scaled[0] < betas[0]:
             # Such a step is often compiled, and each new float would compile it again. torchao's
             # quantized moments accept no tensors as betas, so rounding limits the number of values.

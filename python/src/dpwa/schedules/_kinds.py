@@ -9,6 +9,7 @@ from __future__ import annotations
 from torch import optim
 
 from .._native import abi
+from ._foreign import ForeignOptimizer
 from ._groups import ParamGroup
 
 # The traits of optimizers that find their own step size. The settings are those of D-Adaptation,
@@ -38,6 +39,8 @@ COUPLED_IN_BITSANDBYTES = ("momentum", "lars", "adagrad", "rmsprop")
 
 def kind_of(optimizer: optim.Optimizer) -> int:
     """Returns ``abi.ADAM``, ``abi.ADAPTIVE``, ``abi.SGD`` or ``abi.UNSCALED``."""
+    if isinstance(optimizer, ForeignOptimizer):
+        return optimizer.kind
     group = optimizer.param_groups[0]
     if group.get("lr") is None:
         return abi.UNSCALED

@@ -19,11 +19,12 @@ import random
 import sys
 import time
 
-FRAMEWORKS = ("transformers", "lightning", "pytorch_lightning", "accelerate")
+FRAMEWORKS = ("transformers", "lightning", "pytorch_lightning", "accelerate", "ultralytics")
 TRAINERS = (
     "transformers.trainer",
     "lightning.pytorch.trainer.trainer",
     "pytorch_lightning.trainer.trainer",
+    "ultralytics.engine.trainer",
 )
 PATCHED = (
     *TRAINERS,

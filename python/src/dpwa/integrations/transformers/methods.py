@@ -26,7 +26,7 @@ from ...islands._group import current_island
 from ..counters import in_step
 from . import events, internals
 from .checkpoints import RUN_STATE_FILE, choose_checkpoint, has_vanished
-from .overrides import Function
+from ..overrides import Function
 from .progress import Passes
 from .worker import TrainerWorker
 

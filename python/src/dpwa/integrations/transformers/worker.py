@@ -21,7 +21,7 @@ from .accumulation import TrainerAccumulation
 from .callbacks import TrainerHistory, is_tracker
 from .checkpoints import has_vanished, with_later_ones
 from .main_process import TrainerMainProcess
-from .overrides import Function, Overrides
+from ..overrides import Function, Overrides
 from .progress import Passes, Progress
 
 

@@ -1,0 +1,193 @@
+"""Gives a run one folder, such as runs/detect/train, whichever worker is its main process.
+
+The main process works in the *run folder*, and every other worker in a temporary *private folder*.
+A worker that gets the role moves its files over. It must then find the folder that its predecessor
+has used if they share a disk, but must never take that of another run. So the folder has a marker
+with a random ID, which the workers gossip. No name or path comes from a peer.
+"""
+
+from __future__ import annotations
+
+import copy
+import glob
+import json
+import os
+import secrets
+import shutil
+import tempfile
+from pathlib import Path
+from typing import NamedTuple
+
+from ultralytics.cfg import get_save_dir
+from ultralytics.engine.trainer import BaseTrainer
+from ultralytics.utils import YAML
+
+from ..._process import machine
+from ...training import Training
+
+MARKER = ".dpwa.json"
+ARGUMENTS = "args.yaml"
+RESULTS = "results.csv"
+BEST = "weights/best.pt"
+LAST = "weights/last.pt"
+
+
+class Marker(NamedTuple):
+    """Says which run a folder belongs to, and what it holds."""
+
+    run: str = ""
+    #: The fitness of best.pt, or ``None`` if that has not been validated.
+    best_fitness: float | None = None
+    #: Whether the training has ended, so that nothing is written here any more.
+    is_final: bool = False
+
+    @classmethod
+    def read(cls, folder: Path) -> Marker:
+        try:
+            fields = json.loads((folder / MARKER).read_text(encoding="utf-8"))
+            return cls(*(fields[name] for name in cls._fields))
+        except (OSError, ValueError, KeyError, TypeError):
+            return cls()
+
+    def write(self, folder: Path) -> None:
+        temporary = folder / f".{os.getpid()}{MARKER}"
+        temporary.write_text(json.dumps(self._asdict()), encoding="utf-8")
+        temporary.replace(folder / MARKER)
+
+
+class RunFolder:
+    """Points a trainer to the run folder or to its private one.
+
+    Create it once the trainer has its arguments, and before it has chosen its folder.
+
+    Args:
+        starts_run: Whether this worker creates the run folder now, as one process does.
+    """
+
+    def __init__(self, trainer: BaseTrainer, starts_run: bool) -> None:
+        self._trainer = trainer
+        #: The arguments by which YOLO names a folder. It overwrites them with its choice.
+        self._naming = copy.copy(trainer.args)
+        self._temporary = tempfile.TemporaryDirectory(prefix="dpwa-yolo-")
+        self._private = Path(self._temporary.name).resolve() / self._usual_path().name
+        #: The run's ID, once this worker has been in the run folder.
+        self._run = ""
+        if starts_run:
+            return
+        if trainer.resume:
+            _copy_files(self._usual_path(), self._private, [RESULTS, BEST])
+        trainer.args.save_dir = str(self._private)
+
+    @property
+    def _is_private(self) -> bool:
+        return self._trainer.save_dir == self._private
+
+    def _usual_path(self) -> Path:
+        """Returns the run folder without the number that YOLO appends to a name that is taken."""
+        naming = copy.copy(self._naming)
+        naming.exist_ok = True
+        return get_save_dir(naming)
+
+    def enter(self, training: Training) -> None:
+        """Continues in the run folder, because this worker is the main process."""
+        if self._run and not self._is_private:
+            return
+        self._run = _id_of(training)
+        if self._is_private:
+            with machine.turn():
+                self._move_to(self._find(is_final=False) or get_save_dir(self._naming))
+        self.update_marker()
+
+    def leave(self) -> None:
+        """Continues in the private folder, because another worker is the main process."""
+        if not self._is_private:
+            _copy_files(self._trainer.save_dir, self._private, [ARGUMENTS, RESULTS, BEST])
+            self._point_to(self._private)
+
+    def follow(self, training: Training) -> None:
+        """Gives a worker that follows the saver a final run folder, unless its disk has that."""
+        with machine.turn():
+            self._run = _id_of(training)
+            final = self._find(is_final=True)
+            if final:
+                self._point_to(final)
+                return
+            self._move_to(self._find(is_final=False) or get_save_dir(self._naming), replaces=True)
+            self.update_marker(is_final=True)
+
+    def update_marker(self, is_final: bool = False) -> None:
+        """Call it whenever YOLO has saved."""
+        if self._is_private:
+            return
+        fitness = self._trainer.best_fitness
+        marker = Marker(self._run, None if fitness is None else float(fitness), is_final)
+        marker.write(self._trainer.save_dir)
+
+    def remove_private(self) -> None:
+        self._temporary.cleanup()
+
+    def _find(self, is_final: bool) -> Path | None:
+        usual = self._usual_path()
+        for folder in sorted(usual.parent.glob(glob.escape(usual.name) + "*")):
+            marker = Marker.read(folder)
+            if marker.run == self._run and marker.is_final == is_final:
+                return folder
+        return None
+
+    def _move_to(self, folder: Path, replaces: bool = False) -> None:
+        """Copies the private files. In a folder of this run, it keeps the better best.pt."""
+        trainer = self._trainer
+        files = [path for path in self._private.rglob("*") if path.is_file()]
+        names = {path.relative_to(self._private).as_posix() for path in files}
+        marker = Marker.read(folder)
+        if replaces or marker.run != self._run:
+            # With exist_ok=True, these may be from another run.
+            for name in {RESULTS, BEST, LAST} - names:
+                (folder / name).unlink(missing_ok=True)
+        else:
+            existing = {name for name in names if (folder / name).exists()}
+            if (trainer.best_fitness or 0) > (marker.best_fitness or 0):
+                existing.discard(BEST)
+            else:
+                trainer.best_fitness = marker.best_fitness
+            names -= existing - {LAST}
+
+        _copy_files(self._private, folder, sorted(names))
+        self._point_to(folder)
+        arguments = YAML.load(self._private / ARGUMENTS)
+        YAML.save(folder / ARGUMENTS, {**arguments, "name": folder.name, "save_dir": str(folder)})
+        self.update_marker()
+
+    def _point_to(self, folder: Path) -> None:
+        trainer = self._trainer
+        trainer.save_dir = folder
+        trainer.csv = folder / RESULTS
+        trainer.best = folder / BEST
+        trainer.last = folder / LAST
+        trainer.wdir = trainer.last.parent
+        for args in (trainer.args, trainer.validator.args):
+            args.save_dir = str(folder)
+            args.name = folder.name
+        trainer.validator.save_dir = folder
+        trainer.validator.metrics.save_dir = folder  # train() returns this object
+
+
+def _id_of(training: Training) -> str:
+    """Returns the ID of the run. The first main process chooses it."""
+    engine = training.core.engine
+    run = engine.read_main_state() or secrets.token_hex(16).encode()
+    if not training.done:
+        engine.publish_main_state(training.progress, run)
+    return run.decode(errors="replace")
+
+
+def _copy_files(source: Path, target: Path, names: list[str]) -> None:
+    """Copies those files that exist. A reader never sees a partial one."""
+    for name in names:
+        if not (source / name).exists():
+            continue
+        copied = target / name
+        copied.parent.mkdir(parents=True, exist_ok=True)
+        temporary = copied.with_name(f".{os.getpid()}.{copied.name}")
+        shutil.copyfile(source / name, temporary)
+        temporary.replace(copied)
