@@ -79,13 +79,17 @@ def main():
                     print(*settings, f"{value:.4f}", sep=",", file=file)
 
     results = read(options.results)
-    print("| Optimizer | Workers | Median mAP50-95 | Range | Of one process |\n|---|--:|--:|--:|--:|")
+    print(
+        "| Optimizer | Workers | Median mAP50-95 | Range | Of one process |\n|---|--:|--:|--:|--:|"
+    )
     for optimizer, workers in itertools.product(OPTIMIZERS, WORKERS):
         values = [results[optimizer, workers, seed, options.epochs] for seed in seeds]
         alone = statistics.median(results[optimizer, 1, seed, options.epochs] for seed in seeds)
         median = statistics.median(values)
         spread = f"{min(values):.3f} to {max(values):.3f}"
-        print(f"| {optimizer} | {workers} | {median:.3f} | {spread} | {100 * median / alone:.0f} % |")
+        print(
+            f"| {optimizer} | {workers} | {median:.3f} | {spread} | {100 * median / alone:.0f} % |"
+        )
 
 
 if __name__ == "__main__":

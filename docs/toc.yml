@@ -13,7 +13,9 @@
 - { name: TorchSharp, href: guides/torchsharp.md }
 - { name: "Trainer, Lightning and Accelerate", href: guides/frameworks.md }
 - { name: QLoRA with TRL or Unsloth, href: guides/qlora.md }
+- { name: Ultralytics YOLO, href: guides/yolo.md }
 - { name: Your own PyTorch loop, href: guides/pytorch-loop.md }
+- { name: Integrate a trainer, href: guides/trainers.md }
 - { name: Coming from DDP, href: guides/coming-from-ddp.md }
 - { name: Checkpoints, href: guides/checkpoints.md }
 - { name: GPUs, href: guides/gpus.md }

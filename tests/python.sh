@@ -8,6 +8,7 @@
 #   bash tests/python.sh --oldest             the tests of the integrations, with the oldest versions of the frameworks that are supported
 #   bash tests/python.sh --latest             the same tests with the latest releases, without pins
 #   bash tests/python.sh --qlora              the tests that need bitsandbytes
+#   bash tests/python.sh --trainers           the tests that need YOLO, Keras or fastai
 #   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_run.py -k saves
 #
 # Each mode selects its tests by the markers that python/pyproject.toml lists.
@@ -20,7 +21,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 python=$(bash tests/python-environment.sh)
 site=$PWD/artifacts/python
-case ${1-} in --oldest | --latest | --matrix | --qlora) site+=${1#-} ;; esac        # they may run beside each other
+case ${1-} in --oldest | --latest | --matrix | --qlora | --trainers) site+=${1#-} ;; esac        # they may run beside each other
 export PYTHONPATH=$site OMP_NUM_THREADS=1 DPWA_TEST_FRAMEWORKS=required
 
 build() {
@@ -66,6 +67,11 @@ if [ "${1-}" = --qlora ]; then
   DPWA_TEST_DEVICE=cpu pytest -n 0 --capture=no python/tests/{test_*,selftest_runs}.py -m qlora "${@:2}"
   exit
 fi
+if [ "${1-}" = --trainers ]; then
+  python=$(bash tests/python-environment.sh requirements-trainers.txt)
+  DPWA_TEST_DEVICE=cpu pytest -n 2 python/tests/test_{trainers,yolo}.py "${@:2}"
+  exit
+fi
 [ $# = 0 ] || exec "$python" -m pytest "$@"
 
 # These use the cores while the tests on the CPU wait for their peers.
@@ -79,7 +85,7 @@ fi
 others=$!
 
 status=0
-DPWA_TEST_DEVICE=cpu pytest python/tests -m 'not slow and not examples' || status=$?
+DPWA_TEST_DEVICE=cpu pytest python/tests -m 'not slow and not trainers and not examples' || status=$?
 wait "$others" || status=$?
 cat "$site/others.log"
 exit "$status"

@@ -172,13 +172,16 @@ class Versions(unittest.TestCase):
     def test_the_promised_versions_are_those_of_the_tests(self):
         here = Path(__file__).parent
         project = (here.parent / "pyproject.toml").read_text()
+        first = (here / "requirements-oldest.txt").read_text()
+        last = (here / "requirements.txt").read_text()
+        trainers = (here / "requirements-trainers.txt").read_text().partition("\n\nfastai")[2]
         for package, (oldest, newest) in versions.TESTED.items():
             package = package.removeprefix("pytorch_")
             self.assertLessEqual(
                 set(re.findall(f'"{package}([<>=][^"]*)"', project)), {f">={oldest}"}
             )
-            self.assertIn(f"\n{package}=={oldest}.", (here / "requirements-oldest.txt").read_text())
-            self.assertIn(f"\n{package}=={newest}.", (here / "requirements.txt").read_text())
+            self.assertIn(f"\n{package}=={oldest}.", trainers + first)
+            self.assertIn(f"\n{package}=={newest}.", trainers + last)
 
     @needs()
     def test_an_untested_version_gets_one_line_and_trains(self):

@@ -19,9 +19,10 @@ INDEX = Path(__file__).resolve().parents[2] / "docs" / "reference/python-api.md"
 
 # The members that each class adds to its base class.
 MEMBERS = {
-    "Training": "begin clock close done epoch every finish is_main is_main_worker is_terminated loss metrics progress rank steps steps_taken "
+    "Training": "begin clock close done epoch every finish is_main is_main_worker is_terminated loss metrics progress rank step steps steps_taken "
     "stop summary tokens worker world_size",
-    "loop.Loader": "finish stop training",
+    "loop.Loader": "as_dataloader finish reset stop training",
+    "StepFactors": "betas learning_rate weight_decay",
     "Worker": "batches close final_merge is_ending progress rank status step steps stop update_send update_wait weights_loaded world_size",
     "adapters.pytorch.DpwaPyTorchAdapter": "load_state_dict state_dict",
     "adapters.numpy.DpwaNumpyAdapter": "",
@@ -52,7 +53,7 @@ PARAMETERS = {
     "init": "token invite address run wait island",
     "load_weights": "path model ema strict",
     "join": "model optimizer loader epochs steps accumulation divide_data seed options",
-    "Training": "model optimizer steps scheduler scheduler_interval steps_done ddp_ranks scale_lr ema name config_file options",
+    "Training": "model optimizer steps algorithm scheduler scheduler_interval steps_done ddp_ranks scale_lr ema name config_file options",
     "transformers.prepare_trainer": "trainer options",
     "lightning.DpwaStrategy": "strategy seed options",
     "adapters.pytorch.DpwaPyTorchAdapter": "net name config_file include exclude include_frozen same_start ema optimizer method",

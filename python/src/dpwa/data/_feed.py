@@ -56,8 +56,6 @@ class Feed:
         whole: The script's loader over the whole dataset, if it has called :func:`dpwa.join`.
         split: The number of steps, of any workers, into which the accumulation is divided.
         is_on_policy: Whether the model generates its own data, so that its loss has no trend.
-        has_short_steps: Whether steps may take fewer batches than the accumulation, as in a
-            warm-up. The engine then cannot count the samples without choosing them.
         parts: All training loaders of a framework, which may have more than one.
 
     Attributes:
@@ -92,7 +90,6 @@ class Feed:
         whole: object = None,
         split: int = 1,
         is_on_policy: bool = False,
-        has_short_steps: bool = False,
         parts: Sequence[object] = (),
     ) -> None:
         self.loader: Any = loader
@@ -104,7 +101,6 @@ class Feed:
         self.steps_after_pass = steps_after_pass
         self.is_own = is_own
         self.is_on_policy = is_on_policy
-        self._has_short_steps = has_short_steps
         self.workers_per_step = 0.0
         self.given_ddp_ranks: int | None = None
         self.divides_accumulation: bool | None = None
@@ -190,7 +186,7 @@ class Feed:
             return True
 
         # A single worker uses its loader unchanged, unless it needs the engine's ledger.
-        if saved_data == DataMode.DIVIDED or self._has_short_steps:
+        if saved_data == DataMode.DIVIDED:
             return True
         return self.is_common_stream and needs_position
 

@@ -22,6 +22,7 @@ from ultralytics.cfg import get_save_dir
 from ultralytics.engine.trainer import BaseTrainer
 from ultralytics.utils import YAML
 
+from ..._native.engine import LOGGER
 from ..._process import machine
 from ...training import Training
 
@@ -114,6 +115,13 @@ class RunFolder:
                 return
             self._move_to(self._find(is_final=False) or get_save_dir(self._naming), replaces=True)
             self.update_marker(is_final=True)
+        LOGGER.warning(
+            "The run folder is on another machine, so this worker has written its own, %s. Its "
+            "best.pt is the best by this worker's validation, and differs slightly. A training that "
+            "starts from it gets the saver's weights. To use the same file as a teacher, give all "
+            "machines a shared folder as project=.",
+            self._trainer.save_dir,
+        )
 
     def update_marker(self, is_final: bool = False) -> None:
         """Call it whenever YOLO has saved."""

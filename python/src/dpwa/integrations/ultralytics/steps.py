@@ -10,7 +10,6 @@ from typing import Callable
 from ultralytics.engine.trainer import BaseTrainer
 
 from ..._patches.members import replaced
-from ...data._position import TOLERANCE
 from ...training import Training
 from ..accumulation import DividedBatch
 from ..whole_batch import scale_gradients
@@ -92,13 +91,18 @@ class Steps:
         self._batch.patch_clipping(patches)
         #: The batches whose gradients the next step will apply.
         self._accumulated = 0
+        self._has_final_average = False
 
         # A step that the gradient scaler skips counts too, as it does in one process.
         training.core.boundaries.is_manual = True
-        trainer.ema.updates = self._warmup.steps_in(self._batches_done())
+        trainer.ema.updates = self._steps_done()
 
     def _batches_done(self) -> float:
-        return self._training.progress * self._planned_batches + TOLERANCE
+        # Without its rounding error, a whole number stays one.
+        return round(self._training.progress * self._planned_batches, 6)
+
+    def _steps_done(self) -> int:
+        return self._warmup.steps_in(self._batches_done())
 
     def begin_batch(self) -> None:
         """Applies the warm-up, and makes YOLO call :meth:`end_batch` after the backward pass.
@@ -128,20 +132,22 @@ class Steps:
             optimizer_step()
         self._training.loss = trainer.loss_items.sum()
         self._training.core.boundaries.end()
-        self._update_average()
+        if not self._training.done:
+            self._update_average(since=trainer.ema.updates)
 
-    def _update_average(self) -> None:
-        """Gives the moving average one update with the decay of all steps that the run has taken.
+    def end_epoch(self) -> None:
+        """Adds the final model to the moving average, alike in each worker that has received both."""
+        if self._training.done and not self._has_final_average:
+            self._has_final_average = True
+            self._update_average(since=max(0, self._steps_done() - 1))
 
-        It follows the exchange, so the last update sees the final model.
-        """
+    def _update_average(self, since: int) -> None:
+        """Gives the moving average one update with the decay of all steps of the run since one."""
         average = self._trainer.ema
-        steps = self._warmup.steps_in(self._batches_done())
-        if self._training.done:
-            steps = max(steps, average.updates + 1)
-        if steps <= average.updates:
+        steps = self._steps_done()
+        if steps <= since:
             return
-        decay = math.prod(map(average.decay, range(average.updates + 1, steps + 1)))
+        decay = math.prod(map(average.decay, range(since + 1, steps + 1)))
         with replaced(average, "decay", lambda _: decay):
             average.update(self._trainer.model)
         average.updates = steps

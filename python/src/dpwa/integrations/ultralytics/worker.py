@@ -106,6 +106,7 @@ class YoloWorker:
     def run_callbacks(self, original: Function, event: str) -> None:
         self._hidden_warmup.close()
         if event == "on_train_epoch_end":
+            self._steps.end_epoch()
             self._update_role()
         if event in RESULT_EVENTS and self._loader.skips_epoch:
             return
@@ -136,7 +137,9 @@ class YoloWorker:
         whole = epochs.plain_loader(trainer.train_loader)
         divided = session.divide(whole, trainer.args.seed)
         is_resumed = KEY in trainer.optimizer.param_groups[0]
-        split = session.split(trainer.accumulate, divided, trainer.optimizer if is_resumed else None)
+        split = session.split(
+            trainer.accumulate, divided, trainer.optimizer if is_resumed else None
+        )
         epoch_steps = steps_per_epoch(divided, trainer.accumulate)
         assert epoch_steps is not None
         feed = Feed(
@@ -147,7 +150,6 @@ class YoloWorker:
             steps_per_epoch=epoch_steps,
             whole=whole,
             split=split,
-            has_short_steps=True,
         )
         training = session.create_training(
             trainer.model,
@@ -156,14 +158,16 @@ class YoloWorker:
             feed,
             steps_done=trainer.start_epoch * epoch_steps,
             ema=trainer.ema.ema,
+            # A later stage may freeze layers of a best.pt, of which each machine has its own.
+            include_frozen=True,
         )
         # Every worker keeps its own files, so nothing is lost if the role stays with a main process
         # that is only busy. It should, because each move would open another run in the trackers.
         session.begin(resumed_step=0, has_tracker=True)
 
+        self._steps = Steps(trainer, training, len(divided), self._patches)
         self._loader = epochs.EpochLoader(trainer, session)
         trainer.train_loader = self._loader
-        self._steps = Steps(trainer, training, len(divided), self._patches)
         stopping = HistoryPart("Early stopping", self._export_stopping, self._import_stopping)
         self._history = History(training, [self._results.history_part(), stopping])
         self._history.load()
@@ -242,7 +246,7 @@ class YoloWorker:
     # The end.
 
     def final_eval(self, original: Function) -> None:
-        """Ends the run if this worker has stopped it, and prepares the files that YOLO evaluates."""
+        """Ends the run if this worker has stopped it. Only the saver goes on; see ``standby``."""
         trainer = self._trainer
         # YOLO cannot resume after any kind of stop, so the run is complete.
         self._session.end(save=lambda: None, cause=LoopEnd.EARLY_STOPPING)
@@ -250,8 +254,6 @@ class YoloWorker:
         self._results.complete(trainer.csv, trainer.epoch + 1)
         if self._session.is_main:
             self._warn_if_best_is_elsewhere()
-        else:
-            self._save_weights_of_saver()
         original()
 
     def _warn_if_best_is_elsewhere(self) -> None:
@@ -267,23 +269,8 @@ class YoloWorker:
                 own_fitness,
             )
 
-    def _save_weights_of_saver(self) -> None:
-        """Writes the saver's best.pt and last.pt in a worker that follows it; see _finish()."""
-        trainer = self._trainer
-        best = copy.deepcopy(trainer.ema.ema)
-        best.load_state_dict(unwrap_model(trainer.model).state_dict())
-        # YOLO writes best.pt too if the fitness is the best one.
-        with replaced(trainer.ema, "ema", best), replaced(trainer, "fitness", trainer.best_fitness):
-            trainer.save_model()
-        with replaced(trainer, "fitness", math.nan):
-            trainer.save_model()
-
     def _finish(self) -> None:
-        """Makes best.pt the final model, beside the moving average that is in last.pt.
-
-        A program goes on with best.pt. So the relay should have that too, and so should the workers
-        that follow this one into another training.
-        """
+        """Confirms the run folder as the saved model, or gives a follower one of its own."""
         trainer = self._trainer
         session = self._session
         if session.is_main:
@@ -298,6 +285,7 @@ class YoloWorker:
         self._folder.remove_private()
 
     def _load_best(self) -> None:
+        """Makes best.pt the model that a relay keeps, because the program goes on with it too."""
         trainer = self._trainer
         if trainer.best.exists():
             # YOLO has just unpickled this file for its evaluation.
