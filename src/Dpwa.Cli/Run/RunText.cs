@@ -26,7 +26,7 @@ internal sealed class RunText
 
     private const string NeverJoined = $"""
         A program that never joins the run trains a model of its own in each worker, and they may have overwritten each other's files.
-        Programs that use Hugging Face's Trainer or Lightning's join by themselves, unless a wrapper script resets PYTHONPATH.
+        Programs that use Hugging Face's Trainer, Lightning or YOLO join by themselves, unless a wrapper script resets PYTHONPATH.
         In any other program, add dpwa.join() or DpwaTraining.Join().
         If the command does not train, or starts the program in a container, set {WorkerGroup.RequireJoinVariable}=0.
         """;

@@ -20,7 +20,7 @@ class UnmarkedSteps:
         self._samples = list(map(sample_of, self._weights))
 
     def check(self) -> None:
-        """Raises a ``RuntimeError`` if the weights have changed. Call it while no step has ended."""
+        """Raises a ``RuntimeError`` if the weights have changed. Call it only before a step."""
         if list(map(sample_of, self._weights)) != self._samples:
             raise RuntimeError(
                 "The weights have changed, but no step was marked, so every worker would train a "

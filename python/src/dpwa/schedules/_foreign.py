@@ -44,7 +44,7 @@ class ForeignOptimizer(torch.optim.Optimizer):
 
 
 def _groups_of(optimizer: object) -> list[Mapping[str, Any]]:
-    """Returns the parameter groups if the optimizer follows PyTorch's convention, as fastai's do."""
+    """Returns the parameter groups if they follow PyTorch's convention, as fastai's do."""
     groups = getattr(optimizer, "param_groups", ())
     return [group for group in groups if isinstance(group, Mapping) and "params" in group]
 

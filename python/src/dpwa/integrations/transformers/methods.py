@@ -24,9 +24,9 @@ from ..._worker.core import has_training_worker
 from ...data import length_of, workers_per_step
 from ...islands._group import current_island
 from ..counters import in_step
+from ..overrides import Function
 from . import events, internals
 from .checkpoints import RUN_STATE_FILE, choose_checkpoint, has_vanished
-from ..overrides import Function
 from .progress import Passes
 from .worker import TrainerWorker
 

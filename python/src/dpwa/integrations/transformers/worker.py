@@ -15,13 +15,13 @@ from ...data import Feed, length_of
 from ...islands._group import current_island
 from ...schedules._follow import Pace
 from ...training import Training
+from ..overrides import Function, Overrides
 from ..session import Session
 from . import internals
 from .accumulation import TrainerAccumulation
 from .callbacks import TrainerHistory, is_tracker
 from .checkpoints import has_vanished, with_later_ones
 from .main_process import TrainerMainProcess
-from ..overrides import Function, Overrides
 from .progress import Passes, Progress
 
 

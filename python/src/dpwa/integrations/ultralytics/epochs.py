@@ -13,6 +13,7 @@ from ultralytics.utils.torch_utils import unwrap_model
 
 from ...loop import Loader
 from ..session import Session
+from . import internals
 from .arguments import refuse
 
 
@@ -80,11 +81,11 @@ class EpochLoader:
 
 
 def start_at(trainer: BaseTrainer, epoch: int) -> None:
-    """Brings a trainer whose loop has not begun to the state in which one process starts an epoch."""
+    """Gives a trainer, before its loop, the state in which one process starts an epoch."""
     trainer.start_epoch = epoch
     trainer.scheduler.last_epoch = epoch - 1
     if 0 <= trainer.epochs - trainer.args.close_mosaic < epoch:
-        trainer._close_dataloader_mosaic()
+        internals.close_mosaic(trainer)
 
     # The loss of an end-to-end model shifts from one head to the other in each epoch.
     model = unwrap_model(trainer.model)

@@ -117,9 +117,9 @@ class RunFolder:
             self.update_marker(is_final=True)
         LOGGER.warning(
             "The run folder is on another machine, so this worker has written its own, %s. Its "
-            "best.pt is the best by this worker's validation, and differs slightly. A training that "
-            "starts from it gets the saver's weights. To use the same file as a teacher, give all "
-            "machines a shared folder as project=.",
+            "best.pt is the best by this worker's validation, and differs slightly. A training "
+            "that starts from it gets the saver's weights. To use the same file as a teacher, give "
+            "all machines a shared folder as project=.",
             self._trainer.save_dir,
         )
 

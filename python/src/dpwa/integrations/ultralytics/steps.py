@@ -136,7 +136,7 @@ class Steps:
             self._update_average(since=trainer.ema.updates)
 
     def end_epoch(self) -> None:
-        """Adds the final model to the moving average, alike in each worker that has received both."""
+        """Adds the final model to the moving average, alike in each worker that has both."""
         if self._training.done and not self._has_final_average:
             self._has_final_average = True
             self._update_average(since=max(0, self._steps_done() - 1))

@@ -21,7 +21,7 @@ from .. import standby
 from ..history import History, HistoryPart
 from ..overrides import Function
 from ..session import LoopEnd, Session
-from . import arguments, epochs
+from . import arguments, epochs, internals
 from .callbacks import Callbacks
 from .folder import RunFolder
 from .results import Results
@@ -32,7 +32,7 @@ RESULT_EVENTS = ("on_model_save", "on_fit_epoch_end")
 
 
 class YoloWorker:
-    """The state that Dpwa adds to a YOLO trainer. Each override receives the trainer's own method."""
+    """The state that Dpwa adds to a trainer. Each override receives the trainer's own method."""
 
     # Set in the trainer's constructor.
     _folder: RunFolder
@@ -62,7 +62,7 @@ class YoloWorker:
             "run_callbacks": self.run_callbacks,
             "optimizer_step": self.optimizer_step,
             "validate": self.validate,
-            "_handle_nan_recovery": self.handle_nan_recovery,
+            internals.NAN_RECOVERY: self.handle_nan_recovery,
             "save_metrics": self.save_metrics,
             "save_model": self.save_model,
             "final_eval": self.final_eval,
