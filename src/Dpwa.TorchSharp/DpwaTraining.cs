@@ -57,6 +57,7 @@ public abstract partial class DpwaTraining : IDisposable
     private readonly PlanRequest _request;
     private readonly int _accumulation;
     private readonly AccumulationCheck _accumulationCheck;
+    private readonly DoubleStepCheck _doubleStepCheck;
     private readonly ScalingMode _scalingMode;
     private DpwaRendezvous? _rendezvous;
     private OptimizerScale _scale;
@@ -88,6 +89,7 @@ public abstract partial class DpwaTraining : IDisposable
         _cancellation = ct;
         _accumulation = options.Accumulation;
         _accumulationCheck = new AccumulationCheck(_accumulation);
+        _doubleStepCheck = new DoubleStepCheck(Optimizers);
         _request = data.PreparePlan(epochs, steps, options) with
         {
             WorkersPerStep = options.DdpRanks,
@@ -248,7 +250,9 @@ public abstract partial class DpwaTraining : IDisposable
         }
 
         BeginStep();
+        _doubleStepCheck.BeforeOptimizer();
         _step.Step(optimizer, _scale);
+        _doubleStepCheck.AfterOptimizer();
     }
 
     /// <summary>Steps the optimizer, and averages the model with peers. Call it in place of <c>optimizer.step()</c>.</summary>
@@ -257,7 +261,8 @@ public abstract partial class DpwaTraining : IDisposable
     /// <param name="tokens">The number of tokens in the step's batches, for <see cref="Metrics"/>.</param>
     /// <returns>The outcome of the exchange. A failure of a peer is reported here and never thrown.</returns>
     /// <exception cref="InvalidOperationException">
-    /// No batch has come from the loader yet, or the steps have more batches than <see cref="DpwaTrainingOptions.Accumulation"/>.
+    /// No batch has come from the loader yet, the steps have more batches than <see cref="DpwaTrainingOptions.Accumulation"/>, or the
+    /// loop also calls <c>optimizer.step()</c>.
     /// </exception>
     public UpdateResult Step(double loss = double.NaN, long tokens = 0)
     {
@@ -510,7 +515,9 @@ public abstract partial class DpwaTraining : IDisposable
         if (_batches == 0 || _batches > _accumulation)
             Loop.Batches.Skip((_batches - _accumulation) * (_request.Batch / _accumulation));
         _loss = loss;
+        _doubleStepCheck.BeforeExchange(_scale.LearningRate);
         UpdateResult result = Adapter.UpdateWait(loss);
+        _doubleStepCheck.AfterExchange();
         _isInStep = false;
         _batches = 0;
         StepsTaken++;
