@@ -31,6 +31,34 @@ public sealed class ChecksTests
     }
 
     [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_program_may_step_its_scheduler_after_each_epoch_but_not_before(bool stepsBefore)
+    {
+        optim.lr_scheduler.LRScheduler? scheduler = null;
+        using var run = new JoinedRun(1) { Scheduler = optimizer => scheduler = optim.lr_scheduler.StepLR(optimizer, 1, 0.5) };
+        (DpwaTraining training, IEnumerable<IReadOnlyList<long>> loader, _, SGD optimizer) = run.Join(0);
+        List<double> rates = [];
+
+        Exception? thrown = Record.Exception(() =>
+        {
+            foreach (int epoch in training.Epochs)
+            {
+                if (stepsBefore)
+                    scheduler!.step();
+                foreach (IReadOnlyList<long> _ in loader)
+                    training.Step();
+                rates.Add(optimizer.ParamGroups.First().LearningRate / JoinedRun.Rate);
+                if (!stepsBefore)
+                    scheduler!.step();
+            }
+        });
+
+        Assert.Equal(stepsBefore, thrown is InvalidOperationException);
+        Assert.Equal(stepsBefore ? [] : [1, 0.5, 0.25, 0.125], rates);
+    }
+
+    [Theory]
     [InlineData(0, 1, "in place of optimizer.step()")]
     [InlineData(3, 1, "Accumulation = 3")]
     [InlineData(3, 3, null)]

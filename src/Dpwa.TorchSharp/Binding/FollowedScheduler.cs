@@ -23,6 +23,7 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
     private SchedulePace? _pace;
     private long _schedulerPosition;
     private double _plannedSteps;
+    private bool _hasFollowed;
 
     /// <summary>The scheduler's own count of calls when Dpwa last looked. If it has risen, the program has stepped it.</summary>
     private double _lastStepCount = NumberIn(scheduler, "_step_count");
@@ -60,13 +61,16 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
             FitToPlan(connection.Worker.Loop.Plan);
         (bool isByEpoch, double rate) = _pace!.Value;
 
-        // All workers end an epoch together, so a program's own call at that point does no harm.
-        long callsByProgram = (long)(NumberIn(scheduler, "_step_count") - _lastStepCount);
-        if (callsByProgram > 0 && !isByEpoch)
-            throw new InvalidOperationException("Dpwa steps the scheduler by the progress of the run. Remove your calls of its step().");
-
         double position = isByEpoch ? connection.Metrics.Epoch : StepOfRun(connection);
         double target = rate * position + RoundingTolerance;
+
+        // All workers end an epoch together, so a program's own call at that point does no harm. A call before the run's first epoch
+        // would put this worker one epoch ahead of those that resume or join late.
+        long callsByProgram = (long)(NumberIn(scheduler, "_step_count") - _lastStepCount);
+        bool isBeforeFirstEpoch = !_hasFollowed && target < 1;
+        if (callsByProgram > 0 && (!isByEpoch || isBeforeFirstEpoch))
+            throw new InvalidOperationException("Dpwa steps the scheduler by the progress of the run. Remove your calls of its step().");
+        _hasFollowed = true;
 
         // OneCycleLR throws if it is stepped beyond its length.
         if (scheduler is impl.OneCycleLR)

@@ -121,6 +121,7 @@ class TrainingCore:
         _close_earlier_trainings((name, config_file))
         optimizers = recipe.optimizers
         self.schedules = Schedules(optimizers, feed, self.position, self.world_size, recipe.ema)
+        self.schedules.begin_run = self.begin
         try:
             self.schedules.add_all(recipe.schedulers, recipe.scheduler_interval)
             self.worker = self._connect(name, config_file, adapter_options)

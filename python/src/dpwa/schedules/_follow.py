@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import copy
 import ctypes
+import enum
 import inspect
 import math
 import warnings
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
 from torch.optim.lr_scheduler import LambdaLR
@@ -14,7 +17,7 @@ from .._frameworks import torch_internals
 from .._native import engine
 from .._native.engine import LOGGER
 from ..data._position import TOLERANCE
-from ._groups import set_rates
+from ._groups import ParamGroup, set_rates
 from ._length import declared_length, ends_near
 from ._wrappers import MethodWrappers
 
@@ -52,6 +55,18 @@ class Pace(NamedTuple):
     rate: float
 
 
+class Stage(enum.Enum):
+    """The part of a worker's training that decides what a call of ``step()`` means."""
+
+    #: The position of the run is still unknown.
+    CREATED = enum.auto()
+    #: The first step is still to come, and a call before it would advance the scheduler.
+    MAY_SHIFT = enum.auto()
+    #: The first step is still to come, and the scheduler already has the rate for it.
+    READY = enum.auto()
+    TRAINING = enum.auto()
+
+
 class Schedule:
     """Makes each of the script's calls of ``step()`` advance a scheduler to the run's position.
 
@@ -60,6 +75,10 @@ class Schedule:
 
     - Steps or epochs after which the script makes no call are left out, as they are without Dpwa.
     - Calls with arguments go through unchanged, because they specify the position themselves.
+
+    Some scripts call ``step()`` before each step or epoch, and not after it. They make one call
+    before the run's first step, which raises :attr:`shift`. All further calls follow a step or an
+    epoch, like those of any other script.
 
     Args:
         scheduler: One of PyTorch's schedulers, or any other object with a ``step()`` method.
@@ -72,6 +91,10 @@ class Schedule:
         needs_metric: Whether it takes a metric, as that of ``ReduceLROnPlateau`` does.
         clock: The global step of the run.
         idle: The steps or epochs of the run after which the script has not called ``step()``.
+        shift: The scheduler's step during the run's first step. It is usually 0. A call before that
+            step adds 1, and setting ``last_epoch`` to -1 subtracts 1. A worker that resumes or
+            joins late has not seen that call, so it gets this from its checkpoint or its peer.
+        begin_run: Enters the run, which calls :meth:`begin`.
     """
 
     def __init__(
@@ -96,6 +119,11 @@ class Schedule:
 
         self.clock = 0.0
         self.idle = 0.0
+        self.shift = 0
+        self.begin_run: Callable[[], None] = lambda: None
+        self._stage = Stage.CREATED
+        self._has_saved_shift = False
+        self._rates_when_new: Sequence[float] = ()  #: empty if it was loaded or stepped before
         self._position = 0.0  #: in epochs or global steps, depending on the pace
         self._last_move = 0.0
         self._call_balance = 0
@@ -147,11 +175,14 @@ class Schedule:
         if self.pace is not None:
             is_by_epoch, rate = self.pace
             saved_pace = [is_by_epoch, rate * self._saved_rate_unit(is_by_epoch)]
-        return [saved_pace, self._steps_taken, self.idle]
+        return [saved_pace, self._steps_taken, self.idle, self.shift]
 
     def resume(self, state: list[Any]) -> None:
         """Resumes from a checkpoint, which may have been written with another world size."""
-        saved_pace, steps_taken, self.idle = state
+        saved_pace, steps_taken, self.idle = state[:3]
+        if len(state) > 3:  # earlier versions have not saved the shift
+            self.shift = state[3]
+            self._has_saved_shift = True
         if saved_pace and self._needs_saved_pace():
             is_by_epoch, rate = saved_pace
             self.pace = Pace(is_by_epoch, rate / self._saved_rate_unit(is_by_epoch))
@@ -197,6 +228,7 @@ class Schedule:
 
     def begin(self, clock: float, epoch: float) -> None:
         """Advances the scheduler to the position at which this worker enters the run."""
+        self._stage = Stage.READY
         if self.pace is None:
             return
         if self._counts_script_steps:
@@ -204,18 +236,24 @@ class Schedule:
         self.clock = clock
         self._position = epoch if self.pace.is_by_epoch else clock
 
+        if self._current_step() < 0:
+            self.shift = -1
+        if self._may_shift():
+            self._stage = Stage.MAY_SHIFT
+        if torch_internals.is_new_scheduler(self.scheduler) and not self.is_restored:
+            self._rates_when_new = copy.deepcopy(torch_internals.last_rates(self.scheduler))
+
         if self._is_function:
             self._rewind_if_ahead()
         if not self.is_restored and self._target_step() >= 1:
             # A new scheduler is about to catch up. Most schedulers multiply the optimizer's rate,
             # which may come from a checkpoint, and would then be decayed twice.
-            optimizer = getattr(self.scheduler, "optimizer", None)
-            groups = getattr(optimizer, "param_groups", ())
-            set_rates(groups, torch_internals.last_rates(self.scheduler))
-        with warnings.catch_warnings():
-            # PyTorch warns if a scheduler is stepped before its optimizer.
-            warnings.filterwarnings("ignore", "Detected call of `lr_scheduler.step")
-            self._advance()
+            set_rates(self._groups(), torch_internals.last_rates(self.scheduler))
+        self._advance_before_first_step()
+
+    def stepped(self) -> None:
+        """Records that this worker has taken a step."""
+        self._stage = Stage.TRAINING
 
     def move(self, position: float, expects_call: bool = True) -> None:
         """Sets the position to which the script's next call of ``step()`` advances.
@@ -245,11 +283,55 @@ class Schedule:
         if any(value is not None for value in (*args, *kwargs.values())):
             self.needs_arguments = True
             self.pace = None
+        is_called_by_script = not (self.needs_arguments or self._is_in_framework)
+        if is_called_by_script and self._stage is Stage.CREATED:
+            self.begin_run()
         if self.pace is None:
             return step(*args, **kwargs)
-        self._call_balance = min(CALLED_EARLY, self._call_balance + 1)
-        self._advance()
+
+        if is_called_by_script and self._stage is not Stage.TRAINING:
+            self._on_call_before_first_step()
+        else:
+            self._call_balance = min(CALLED_EARLY, self._call_balance + 1)
+            self._advance()
         return None
+
+    def _may_shift(self) -> bool:
+        """Returns whether a call before the first step would still be missing from the position."""
+        if self.shift != 0:
+            return self.shift < 0
+        if self._has_saved_shift and self.clock > 0:
+            return False
+        # A scheduler that is behind is about to catch up, which includes the script's next call.
+        return self._current_step() + 1 > self._target_step() + TOLERANCE
+
+    def _on_call_before_first_step(self) -> None:
+        if getattr(self.scheduler, "last_epoch", math.inf) < self._current_step():
+            self._undo_setback()
+        elif self._stage is Stage.MAY_SHIFT:
+            self.shift += 1
+        self._stage = Stage.READY
+        self._advance_before_first_step()
+
+    def _undo_setback(self) -> None:
+        """Handles a script that has lowered ``last_epoch`` after :meth:`begin` has caught up.
+
+        Its call is meant to reach the current epoch, which must not decay the rates a second time.
+        """
+        if self._rates_when_new:
+            set_rates(self._groups(), self._rates_when_new)
+            self._steps_taken = -1
+        self.scheduler.last_epoch = self._current_step()
+
+    def _groups(self) -> Sequence[ParamGroup]:
+        optimizer = getattr(self.scheduler, "optimizer", None)
+        return getattr(optimizer, "param_groups", ())
+
+    def _advance_before_first_step(self) -> None:
+        with warnings.catch_warnings():
+            # PyTorch warns if a scheduler is stepped before its optimizer.
+            warnings.filterwarnings("ignore", "Detected call of `lr_scheduler.step")
+            self._advance()
 
     def _on_step_update(
         self, update: Callable[..., object], num_updates: int, *args: Any, **kwargs: Any
@@ -260,14 +342,18 @@ class Schedule:
     def _current_step(self) -> int:
         """Returns the scheduler's step. The first read is late, so that it sees a loaded state."""
         if self._steps_taken is None:
-            self._steps_taken = max(0, getattr(self.scheduler, "last_epoch", 0))
+            self._steps_taken = max(-1, getattr(self.scheduler, "last_epoch", 0))
         return self._steps_taken
 
     def _target_step(self) -> float:
         """Returns the scheduler's step that corresponds to the position of the run."""
         if self.pace is None:
             return 0
-        target = (self._position - self.idle) * self.pace.rate
+        end = self._length.epochs if self.pace.is_by_epoch else self._length.steps
+        # A call before each step or epoch is not repeated after the last one.
+        is_at_end = 0 < end <= self._position + TOLERANCE
+        shift = min(0, self.shift) if is_at_end else self.shift
+        target = (self._position - self.idle) * self.pace.rate + shift
         # OneCycleLR raises an error beyond its total_steps.
         return min(target, getattr(self.scheduler, "total_steps", None) or math.inf)
 

@@ -43,6 +43,7 @@ class Schedules:
         epoch: The number of epochs that have ended or were skipped.
         may_be_local: Whether the script may still turn out to compute its learning rate from its
             own step count. The training clears it when the script reads the progress.
+        begin_run: Enters the run if the script steps a scheduler first. The training sets it.
     """
 
     def __init__(
@@ -56,6 +57,7 @@ class Schedules:
         self.all: list[Schedule] = []
         self.epoch = 0
         self.may_be_local = world_size > 1 and position.has_plan
+        self.begin_run: Callable[[], None] = lambda: None
         self._optimizers = optimizers
         self._feed = feed
         self._position = position
@@ -158,6 +160,7 @@ class Schedules:
     ) -> None:
         _require_members_of(scheduler)
         schedule = Schedule(scheduler, interval, length, pace)
+        schedule.begin_run = lambda: self.begin_run()
         self.all.append(schedule)
         if schedule.needs_metric and self._world_size > 1:
             LOGGER.warning(
@@ -226,6 +229,8 @@ class Schedules:
             self._observe_watched()
         for schedule in self.all:
             schedule.clock = position.clock
+            if ends_step:
+                schedule.stepped()
             if schedule.follows_steps:
                 schedule.move(position.clock, expects_call=ends_step)
         for function in self._functions:

@@ -7,6 +7,7 @@ worker publishes the rest as a JSON object:
   relative to the initial rates, in which workers may differ. A single one stands for all groups.
 - ``states``: The numeric attributes of each scheduler that follows a metric.
 - ``idle``: The steps or epochs that each scheduler has left out.
+- ``shifts``: The step that each scheduler had during the run's first step.
 - ``counts``: The update counters of the moving averages.
 - ``sizes``: The step sizes that self-tuning optimizers have found.
 """
@@ -38,6 +39,7 @@ class _PeerSchedules(NamedTuple):
     """The part of a peer's state that only fits a program with the same schedulers."""
 
     idle: Sequence[float] = ()
+    shifts: Sequence[int] = ()
     rates: Sequence[float] = ()
     states: Sequence[dict[str, Any]] = ()
 
@@ -75,6 +77,7 @@ class TransferredState:
             "rates": rates,
             "states": [_numeric_attributes(scheduler) for scheduler in metric_schedulers],
             "idle": [schedule.idle for schedule in self._schedules],
+            "shifts": [schedule.shift for schedule in self._schedules],
             "counts": self._counters.read(),
             "sizes": [group[key] for group, key in self._step_sizes()],
         }
@@ -100,9 +103,11 @@ class TransferredState:
             for (group, key), size in zip(self._step_sizes(), sizes):
                 group[key] = size
 
-        # Catching up depends on the idle steps, and would overwrite the rates.
+        # Catching up depends on the idle steps and the shifts, and would overwrite the rates.
         for schedule, idle in zip(self._schedules, peer.idle):
             schedule.idle = idle
+        for schedule, shift in zip(self._schedules, peer.shifts):
+            schedule.shift = shift
         catch_up()
         for scheduler, values in zip(self._metric_schedulers(), peer.states):
             # A constructor takes last_epoch only to resume, so it is no setting.
@@ -116,7 +121,10 @@ class TransferredState:
         if len(idle) != len(self._schedules):
             return _PeerSchedules()
         rates = received.items(state["rates"], _amount)
-        return _PeerSchedules(idle, rates, received.items(state["states"], _numbers_by_name))
+        # A run that a relay has kept from an earlier version has no shifts.
+        shifts = received.items(state.get("shifts", []), _shift)
+        states = received.items(state["states"], _numbers_by_name)
+        return _PeerSchedules(idle, shifts, rates, states)
 
     def _metric_schedulers(self) -> list[object]:
         return [schedule.scheduler for schedule in self._schedules if schedule.needs_metric]
@@ -192,6 +200,13 @@ def _amount(value: object) -> float:
     if not 0 <= amount <= received.MAX_COUNT:
         raise received.MalformedError(f"{amount} is out of range")
     return amount
+
+
+def _shift(value: object) -> int:
+    shift = received.number(value)
+    if shift not in (-1, 0, 1):
+        raise received.MalformedError(f"{shift} is out of range")
+    return int(shift)
 
 
 def _numbers_by_name(values: Any) -> dict[str, float]:  # noqa: ANN401 (any JSON)
