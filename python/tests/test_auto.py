@@ -18,6 +18,15 @@ pytestmark = markers.versions
 
 ANNOUNCEMENT = "Dpwa was applied automatically"
 
+TRAINING = """\
+import torch
+w = {weights}(torch.ones(3))
+for step in range(100):
+    print("step".upper(), step)
+    loss = w.square().sum()
+    {update}
+"""
+
 
 class Unchanged(InFolder):
     def launch(self, *command, **variables):
@@ -119,6 +128,52 @@ class Unchanged(InFolder):
             (1, True), (run.returncode, "loader = dpwa.join(" in run.stdout), run.stdout
         )
         self.assertNotRegex(run.stdout, "STEPPED|Traceback")
+
+    def assert_stopped_early(self, weights, update):
+        run = self.launch("-c", TRAINING.format(weights=weights, update=update))
+        self.assertEqual(1, run.returncode, run.stdout)
+        self.assertIn("docs/guides/trainers.md", run.stdout)
+        self.assertNotRegex(run.stdout, "STEP 30|Traceback")
+
+    def test_a_program_that_updates_its_weights_by_hand_is_stopped_within_its_first_steps(self):
+        self.assert_stopped_early("torch.nn.Parameter", "loss.backward(); w.data -= 0.01 * w.grad")
+
+    @markers.slow
+    def test_a_program_that_trains_plain_tensors_with_autograd_grad_is_stopped(self):
+        update = "w.data -= 0.01 * torch.autograd.grad(loss, w)[0]"
+        self.assert_stopped_early("torch.Tensor.requires_grad_", update)
+
+    @markers.slow
+    def test_a_program_that_only_computes_gradients_is_not_stopped(self):
+        program = """if True:
+            import torch
+            net, attack = torch.nn.Linear(4, 1), torch.zeros(4, requires_grad=True)
+            for size in range(1, 50):
+                net(torch.rand(size, 4)).sum().backward()  # accumulation, or a Fisher estimate
+            for size in range(1, 50):
+                torch.nn.Linear(4, 1)(torch.rand(size, 4)).sum().backward()  # a new model each time
+            for _ in range(50):
+                attack.data += torch.autograd.grad(net(attack).sum(), attack)[0].sign()
+            for _ in range(50):
+                torch.func.grad(lambda x: x.square().sum())(torch.rand(4))
+            net.requires_grad_(False)
+            for _ in range(50):
+                net(torch.rand(4, requires_grad=True)).sum().backward()  # saliency
+            print("computed".upper())"""
+        run = self.launch("-c", program)
+        self.assertIn("COMPUTED", run.stdout)
+        self.assertNotIn("takes optimizer steps", run.stdout)
+
+    @markers.slow
+    def test_a_program_that_imports_dpwa_only_after_some_steps_may_still_join(self):
+        program = TRAINING.format(
+            weights="torch.nn.Parameter", update="loss.backward(); w.data -= 0.01 * w.grad"
+        )
+        program += "from dpwa.adapters.pytorch import DpwaPyTorchAdapter\n"
+        program += "DpwaPyTorchAdapter(torch.nn.Linear(1, 1)).close()\n"
+        (self.folder / "train.py").write_text(program)
+        run = self.launch("train.py")
+        self.assertEqual(0, run.returncode, run.stdout)
 
     @markers.slow
     @needs("transformers", "accelerate")

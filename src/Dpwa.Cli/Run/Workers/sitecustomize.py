@@ -14,10 +14,13 @@ It therefore imports only the standard library, and acts when the program itself
 
 import builtins
 import importlib.util
+import linecache
 import os
 import random
+import re
 import sys
 import time
+import weakref
 
 FRAMEWORKS = ("transformers", "lightning", "pytorch_lightning", "accelerate", "ultralytics")
 TRAINERS = (
@@ -52,8 +55,8 @@ NOT_INSTALLED = (
 NOT_JOINED = """\
 dpwa: This program takes optimizer steps without having joined the run, so each worker trains a \
 model of its own.
-Only the Trainers of Hugging Face and Lightning join by themselves. Add these lines to a loop of \
-your own, or one of Accelerate or Fabric:
+Only Ultralytics YOLO and the Trainers of Hugging Face and Lightning join by themselves. Add these \
+lines to a loop of your own, or one of Accelerate or Fabric:
 
     import dpwa
     dpwa.init()                                                                                    \
@@ -65,6 +68,7 @@ your own, or one of Accelerate or Fabric:
 
 Without a DataLoader, use dpwa.Training. For accumulation, a step counter and resume, see \
 docs/guides/frameworks.md#accelerate.
+For another trainer, such as Keras or fastai, see "Integrate a trainer" in docs/guides/trainers.md.
 If these steps only prepare the training, set DPWA_REQUIRE_JOIN=0."""
 
 
@@ -135,23 +139,129 @@ def patch(module):
 
 
 def watch_steps(module):
-    """Watches the steps of all optimizers, until the program imports one of Dpwa's adapters."""
+    """Watches for training, until the program imports one of Dpwa's adapters.
+
+    PyTorch's optimizers announce a step, even one without autograd. Any other shows in the weights.
+    """
     if not hasattr(module, "register_optimizer_step_pre_hook"):
         return  # PyTorch 1 has no such hooks
     if has_imported_any(ADAPTERS):
         return
-    hook = module.register_optimizer_step_pre_hook(report_step_outside_run)
-    for adapter in ADAPTERS:
-        AFTER_IMPORT[adapter] = lambda _: hook.remove()
+    hooks = [module.register_optimizer_step_pre_hook(report_step_outside_run), WeightWatch()]
+
+    def remove_hooks(_):
+        for hook in hooks:
+            hook.remove()
+
+    AFTER_IMPORT.update(dict.fromkeys(ADAPTERS, remove_hooks))
+
+
+class WeightWatch:
+    """Reports a weight that keeps changing between backward passes, whoever changes it.
+
+    A program that only computes gradients leaves its weights as they are. The values are compared,
+    because an update of ``weight.data`` does not raise the tensor's version counter.
+
+    Trick: PyTorch has no hook for all backward passes. This wraps the private function in which
+    ``backward()`` and ``torch.autograd.grad()`` both end.
+    """
+
+    FUNCTION = "_engine_run_backward"
+    PASSES_PER_CHECK = 4  # a check walks the whole graph, and waits for the GPU
+    CHANGES_OF_TRAINING = 4  # fewer may come from loading or initializing weights
+    SAMPLED_VALUES = 256
+
+    def __init__(self):
+        self.passes = 0
+        self.seen = {}  # by a weight's ID: a weak reference to it, its sample, and its changes
+        self.autograd = importlib.import_module("torch.autograd")
+        self.run_backward = getattr(self.autograd, self.FUNCTION, None)
+        if self.run_backward:
+            setattr(self.autograd, self.FUNCTION, self.on_backward)
+
+    def remove(self):
+        self.seen.clear()
+        if getattr(self.autograd, self.FUNCTION, None) == self.on_backward:
+            setattr(self.autograd, self.FUNCTION, self.run_backward)
+
+    def on_backward(self, outputs, *arguments, **keywords):
+        check = self.check
+        if "torch._dynamo" in sys.modules:  # torch.compile must not trace it
+            check = sys.modules["torch"].compiler.disable(check)
+        check(outputs)
+        return self.run_backward(outputs, *arguments, **keywords)
+
+    def check(self, outputs):
+        self.passes += 1
+        if self.passes % self.PASSES_PER_CHECK or not is_join_required():
+            return
+        cuda = sys.modules["torch"].cuda
+        if cuda.is_initialized() and cuda.is_current_stream_capturing():
+            return  # reading a value would break the CUDA graph
+        try:
+            changes = [self.count_changes(weight) for weight in weights_behind(outputs)]
+        except RuntimeError:
+            return  # the tensors have no values, as on the meta device or inside torch.func
+        self.seen = {key: entry for key, entry in self.seen.items() if entry[0]() is not None}
+        if max(changes, default=0) >= self.CHANGES_OF_TRAINING:
+            report_step_outside_run()
+
+    def count_changes(self, weight):
+        stride = weight.numel() // self.SAMPLED_VALUES + 1
+        sample = weight.detach().reshape(-1)[::stride].tolist()
+        reference, last_sample, changes = self.seen.get(id(weight), (None, None, 0))
+        if reference is None or reference() is not weight:
+            changes = 0  # a new tensor may have the ID of a deleted one
+        elif sample != last_sample:
+            changes += 1
+        self.seen[id(weight)] = (weakref.ref(weight), sample, changes)
+        return changes
+
+
+def weights_behind(outputs):
+    """Returns the parameters in the graph of some tensors, or its other leaves if it has none.
+
+    Beside parameters, a plain tensor is an input, which an adversarial attack may change.
+    """
+    torch = sys.modules["torch"]
+    pending = [getattr(output, "grad_fn", None) for output in outputs]
+    visited = set()
+    leaves = []
+    while pending:
+        node = pending.pop()
+        if node is None or node in visited:
+            continue
+        visited.add(node)
+        pending.extend(child for child, _ in node.next_functions)
+        if node.name() == "torch::autograd::AccumulateGrad":
+            leaves.append(node.variable)
+    # Reading a subclass may have side effects, such as a collective of a sharded tensor.
+    parameters = [leaf for leaf in leaves if type(leaf) is torch.nn.Parameter]
+    return parameters or [leaf for leaf in leaves if type(leaf) is torch.Tensor]
+
+
+def is_join_required():
+    return os.environ.get("DPWA_REQUIRE_JOIN") != "0"
+
+
+def may_join_later():
+    """Returns whether the program has imported a Trainer, or imports dpwa anywhere in its file."""
+    if has_imported_any(TRAINERS):
+        return True
+    if "dpwa" in sys.modules and not has_imported_any(PATCHED):  # patch() imports it, too
+        return True
+    main = sys.modules["__main__"]
+    lines = linecache.getlines(getattr(main, "__file__", ""))
+    imports_dpwa = any(re.match(r"\s*(import|from) dpwa\b", line) for line in lines)
+    return imports_dpwa or hasattr(main, "dpwa")
 
 
 def report_step_outside_run(*_):
     """Warns a program that may still join the run, and ends any other."""
-    if os.environ.get("DPWA_REQUIRE_JOIN") == "0":
+    if not is_join_required():
         return
     os.environ["DPWA_REQUIRE_JOIN"] = "0"  # report only the first step
-    may_join_later = has_imported_any(TRAINERS) or hasattr(sys.modules["__main__"], "dpwa")
-    if not may_join_later:
+    if not may_join_later():
         sys.exit(NOT_JOINED)
     print(NOT_JOINED, file=sys.stderr)
 
