@@ -122,6 +122,7 @@ LIGHTNING = [
     Row(
         "Trainer",
         [
+            "_accelerator_connector.strategy",
             "_accelerator_connector.use_distributed_sampler",
             "_checkpoint_connector.resume_start",
             "_data_connector.prepare_data",

@@ -3,7 +3,7 @@
 import os
 
 from .._native.engine import ConfigurationError
-from .._process import identity, notebook
+from .._process import identity, nesting, notebook
 from .._worker.core import has_training_worker
 
 NOT_JOINED = """\
@@ -20,6 +20,8 @@ def require_joined(remedy: str) -> None:
     """
     if has_training_worker() or os.environ.get("DPWA_REQUIRE_JOIN") == "0":
         return
+    if nesting.is_nested():
+        return  # the outer trainer may not have created its worker yet
     if identity.rank_in_island() > 0:
         return  # only rank 0 of an island has a worker
     # After its run, a script may train something else on purpose, such as a linear probe. In a

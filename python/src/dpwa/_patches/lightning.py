@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import os
+import sys
 from types import ModuleType
 from typing import Any, Callable
 
-from .._process import identity
+from .._process import identity, nesting
 from . import ranks
 from .joining import require_joined
-from .members import wrap
+from .members import replaced, wrap
 
 REMEDY = """Create it with Dpwa's strategy:
 
@@ -38,6 +39,19 @@ def patch_trainer(module: ModuleType) -> None:
     # DpwaStrategy overrides these two hooks, so only other strategies reach the wrappers.
     wrap(module.Strategy, "on_train_start", _on_train_start)
     wrap(module.Strategy, "on_train_batch_start", _on_train_batch_start)
+    strategies = sys.modules[module.__name__.replace("trainer.trainer", "strategies")]
+    wrap(strategies.DDPStrategy, "set_world_ranks", _set_world_ranks)
+
+
+def _set_world_ranks(call: Callable[..., None], strategy: object) -> None:
+    """Keeps a nested Trainer with DDP from making ``rank_zero_only`` pass in every worker."""
+    from lightning_utilities.core.rank_zero import rank_zero_only
+
+    if not nesting.is_nested():
+        call(strategy)
+        return
+    with replaced(rank_zero_only, "rank", rank_zero_only.rank):  # type: ignore[attr-defined]
+        call(strategy)
 
 
 def _on_train_start(call: Callable[..., None], strategy: object) -> None:

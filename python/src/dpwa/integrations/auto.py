@@ -9,6 +9,8 @@ then do what the user would otherwise have written:
 - The ``Trainer`` of Lightning gets a ``DpwaStrategy``.
 - The trainer of Ultralytics YOLO gets its overrides.
 
+A Trainer that is created while another one is executing is left alone; see ``nesting``.
+
 The framework is only partly imported at that time, so the wrappers import the integrations later.
 """
 
@@ -25,7 +27,7 @@ from .. import launch
 from .._native.engine import tell
 from .._patches import patch_module
 from .._patches.members import wrap
-from .._process import identity
+from .._process import identity, nesting
 from .._process.options import with_environment
 from .lightning import package as lightning_package
 
@@ -78,7 +80,7 @@ def _applies() -> bool:
 
 
 def _create_arguments(initialize: Callable[..., None], arguments: TrainingArguments) -> None:
-    if not _uses_dpwa_itself():
+    if not (_uses_dpwa_itself() or nesting.is_nested()):
         launch.init()
     initialize(arguments)
 
@@ -87,7 +89,7 @@ def _create_trainer(
     initialize: Callable[..., None], trainer: Trainer, *args: Any, **kwargs: Any
 ) -> None:
     initialize(trainer, *args, **kwargs)
-    if _applies():
+    if not nesting.is_nested() and _applies():
         from .transformers import prepare_unchanged_trainer
 
         prepare_unchanged_trainer(trainer)
@@ -142,10 +144,23 @@ class _Hardware(NamedTuple):
 def _create_lightning_trainer(
     package_name: str, initialize: Callable[..., None], trainer: object, **arguments: Any
 ) -> None:
-    if _applies():
+    if nesting.is_nested():
+        _confine_to_worker(arguments)
+    elif _applies():
         lightning_package.choose(package_name)
         _replace_hardware(arguments)
     initialize(trainer, **arguments)
+
+
+def _confine_to_worker(arguments: dict[str, Any]) -> None:
+    """Keeps a nested Trainer from starting processes, each of which would run the whole script."""
+    if identity.is_island():
+        return  # its processes exist already
+    strategy = arguments.get("strategy", "auto")
+    # The class is recognized by its name, because it may be from the other package of Lightning.
+    if str(strategy).startswith("ddp") or type(strategy).__name__ == "DDPStrategy":
+        strategy = "auto"
+    arguments.update(strategy=strategy, devices=1, num_nodes=1)
 
 
 def _replace_hardware(arguments: dict[str, Any]) -> None:

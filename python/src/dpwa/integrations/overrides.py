@@ -36,7 +36,6 @@ class Overrides:
     def __init__(
         self, owner: object, functions: Mapping[str, Function], reentrant: set[str]
     ) -> None:
-        vars(owner)[ATTRIBUTE] = self
         self._owner = owner
         self._reentrant = reentrant
         self._functions = {
@@ -46,6 +45,7 @@ class Overrides:
 
     def install(self) -> None:
         """Gives the object a class of its own, unless it has one with all overrides intact."""
+        vars(self._owner)[ATTRIBUTE] = self
         base = type(self._owner)
         if all(isinstance(vars(base).get(name), _Method) for name in self._functions):
             return
@@ -55,6 +55,10 @@ class Overrides:
             (base,),
             {**methods, "__module__": base.__module__, "__doc__": base.__doc__},
         )
+
+    def remove(self) -> None:
+        """Lets all further calls go straight to the object's own methods."""
+        del vars(self._owner)[ATTRIBUTE]
 
     def call(
         self, owner: object, name: str, method: Function, /, *args: object, **kwargs: object

@@ -74,6 +74,27 @@ def inherit_from(base: Strategy, strategy: object) -> None:
     vars(strategy).update(vars(base))
 
 
+def without_dpwa(strategy: Strategy) -> Strategy:
+    """Returns the base of a ``DpwaStrategy``, with the settings that its Trainer has given it."""
+    base_class: type = type(strategy).__bases__[-1]
+    base: Strategy
+    if isinstance(strategy, AllRanks):
+        base = object.__new__(base_class)
+        vars(base).update(vars(strategy))
+        return base
+
+    # OneProcess computes its device, which the base takes only in its constructor.
+    base = base_class(
+        device=strategy.root_device,
+        accelerator=strategy.accelerator,
+        checkpoint_io=strategy.checkpoint_io,
+        precision_plugin=strategy.precision_plugin,
+    )
+    assert strategy.lightning_module is not None
+    base.connect(strategy.lightning_module)
+    return base
+
+
 @functools.cache
 def _combine(own: type, mixin: type, base: type) -> type:
     if issubclass(own, mixin):

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Callable
 
 from ..._patches import ranks
+from ..._process import nesting
 from . import internals
 from .fit import Fit, FitStage
 
@@ -59,7 +60,7 @@ def call_hook(
 ) -> object:
     """Stands in for Lightning's ``call(trainer, hook, *args, **kwargs)``."""
     fit = last_fit()
-    if fit is None:
+    if fit is None or nesting.is_nested(trainer):
         return call(trainer, hook, *args, **kwargs)
 
     if hook in START_HOOKS:

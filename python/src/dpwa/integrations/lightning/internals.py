@@ -257,6 +257,10 @@ def train_loaders(trainer: Trainer) -> list[Iterable[object]]:
     return list(trainer.fit_loop._combined_loader.flattened)
 
 
+def set_strategy(trainer: Trainer, strategy: Strategy) -> None:
+    trainer._accelerator_connector.strategy = strategy
+
+
 def replaces_samplers(trainer: Trainer) -> bool:
     """Returns the Trainer's argument ``use_distributed_sampler``."""
     return trainer._accelerator_connector.use_distributed_sampler

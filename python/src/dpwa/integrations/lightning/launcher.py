@@ -8,9 +8,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Callable, Protocol
 
 from ..._native.engine import ConfigurationError
+from ..._process import nesting
 from ...islands._group import current_island
 from ..session import Session
 from . import internals, logger_versions, package
+from .bases import without_dpwa
 from .fit import Fit
 from .hooks import Recipient, call_hook
 
@@ -64,18 +66,35 @@ class Launcher:
     def launch(
         self, function: Callable[..., object], *args: Any, trainer: Trainer, **kwargs: Any
     ) -> object:
+        if nesting.is_nested(trainer):
+            self._leave_alone(trainer)
+            return self._run(function, *args, trainer=trainer, **kwargs)
+
         internals.require_trainer_members(trainer)
         logger_versions.note_before_use(trainer.loggers)
         self._session.vanished_checkpoint = None
-        with contextlib.ExitStack() as patches:
+        with nesting.executing(trainer), contextlib.ExitStack() as patches:
             self._patch(trainer, patches)
-            if self._inner:
-                return self._inner.launch(function, *args, trainer=trainer, **kwargs)
-            return function(*args, **kwargs)
+            return self._run(function, *args, trainer=trainer, **kwargs)
 
     def kill(self, signum: int) -> None:
         if self._inner:
             self._inner.kill(signum)
+
+    def _run(
+        self, function: Callable[..., object], *args: Any, trainer: Trainer, **kwargs: Any
+    ) -> object:
+        if self._inner:
+            return self._inner.launch(function, *args, trainer=trainer, **kwargs)
+        return function(*args, **kwargs)
+
+    def _leave_alone(self, trainer: Trainer) -> None:
+        """Lets a Trainer train locally that was created before it turned out to be nested."""
+        if trainer.state.fn != "fit":
+            return
+        if not self._session.is_unchanged_program:
+            raise nesting.nested_worker_error("DpwaStrategy")
+        internals.set_strategy(trainer, without_dpwa(trainer.strategy))
 
     def _patch(self, trainer: Trainer, patches: contextlib.ExitStack) -> None:
         if self._session.has_peers:

@@ -100,7 +100,8 @@ class TrainerAccumulation:
 
         @functools.wraps(compute_loss)
         def watch(trainer: Trainer, *arguments: object, **options: object) -> object:
-            if options.get("num_items_in_batch") is not None and trainer.compute_loss_func is None:
+            has_count = options.get("num_items_in_batch") is not None
+            if trainer is self._trainer and has_count and trainer.compute_loss_func is None:
                 self._is_mean_over_tokens = trainer.model_accepts_loss_kwargs
             return compute_loss(trainer, *arguments, **options)
 

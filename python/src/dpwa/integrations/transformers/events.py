@@ -28,6 +28,13 @@ def install(worker: TrainerWorker) -> None:
     handler.worker = worker
 
 
+def uninstall(worker: TrainerWorker) -> None:
+    """Gives the Trainer's callback handler its own class back."""
+    handler = worker.trainer.callback_handler
+    if isinstance(handler, RunEvents):
+        handler.__class__ = type(handler).__bases__[-1]
+
+
 class RunEvents(CallbackHandler):
     """Stands between the Trainer's loop and its callbacks.
 

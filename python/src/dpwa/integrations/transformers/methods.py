@@ -18,7 +18,7 @@ from transformers import TrainingArguments
 
 from ..._frameworks import Moment, require_members
 from ..._patches.members import replaced
-from ..._process import identity
+from ..._process import identity, nesting
 from ..._training import resumption
 from ..._worker.core import has_training_worker
 from ...data import length_of, workers_per_step
@@ -60,7 +60,26 @@ def hyperparameter_search(
     return original(*args, **kwargs)
 
 
+def evaluate(worker: TrainerWorker, original: Function, *args: Any, **kwargs: Any) -> object:
+    """Stands for ``predict()`` too. The callbacks of both may train a probe."""
+    with nesting.executing(worker.trainer):
+        return original(*args, **kwargs)
+
+
 def train(worker: TrainerWorker, original: Function, *args: Any, **kwargs: Any) -> object:
+    """Trains in the run, or locally if the Trainer turns out to be nested in another one."""
+    if not nesting.is_nested(worker.trainer):
+        with nesting.executing(worker.trainer):
+            return _train_in_run(worker, original, *args, **kwargs)
+
+    if not worker.session.is_unchanged_program:
+        raise nesting.nested_worker_error("prepare_trainer()")
+    worker.overrides.remove()
+    events.uninstall(worker)
+    return original(*args, **kwargs)
+
+
+def _train_in_run(worker: TrainerWorker, original: Function, *args: Any, **kwargs: Any) -> object:
     """Trains from a usable checkpoint, and leaves the run however the training ends."""
     requested = args[0] if args else kwargs.get("resume_from_checkpoint")
 
@@ -329,6 +348,8 @@ OVERRIDES: dict[str, Function] = {
     "is_world_process_zero": is_world_process_zero,
     "is_local_process_zero": is_local_process_zero,
     "hyperparameter_search": hyperparameter_search,
+    "evaluate": evaluate,
+    "predict": evaluate,
     "train": train,
     internals.INNER_TRAINING_LOOP: inner_training_loop,
     "get_train_dataloader": get_train_dataloader,
