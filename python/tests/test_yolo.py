@@ -308,6 +308,13 @@ class Stages(WithYolo):
         self.assertEqual(*frozen)
         self.assertEqual(1, len(frozen[0]))
 
+    def test_a_training_in_a_callback_is_left_alone(self):
+        self.finish(self.start_workers(self.program(together=["w1", "w2"], has_probe=True)))
+        self.assert_all_read(at_most=1.3)
+        first, second = self.values("probe_steps", "w1", "w2")
+        self.assertEqual(first, second)
+        self.assertGreater(first, 15)  # most of its 20 batches end a step in the warm-up
+
 
 class Commands(WithYolo):
     def command(self, *arguments):

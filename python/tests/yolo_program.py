@@ -33,6 +33,8 @@ class Script:
     #: The worker that runs out of memory in its third batch.
     small_gpu: str = ""
     trains_twice: bool = False
+    #: Whether a callback trains another model after the first epoch.
+    has_probe: bool = False
 
 
 def note(**facts):
@@ -103,12 +105,22 @@ def note_event(event, is_logger=False):
     return callback
 
 
+def train_probe(trainer):
+    if trainer.epoch == 0:
+        arguments = {**script.arguments, "epochs": 1, "project": str(NOTES / NAME)}
+        probe = YOLO(trainer.args.model)
+        probe.train(**arguments)
+        note(probe_steps=probe.trainer.ema.updates)
+
+
 script = Script(**json.loads(sys.argv[1]))
 model = YOLO(script.arguments.pop("model"))
 for name in ("on_model_save", "on_fit_epoch_end", "on_train_end"):
     model.add_callback(name, note_event(name))
 for name in ("on_pretrain_routine_start", "on_fit_epoch_end"):
     model.add_callback(name, note_event(name, is_logger=True))
+if script.has_probe:
+    model.add_callback("on_train_epoch_end", train_probe)
 results = model.train(trainer=Trainer, **script.arguments)
 note(updates=model.trainer.ema.updates, folder=str(results.save_dir))
 

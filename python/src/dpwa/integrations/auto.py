@@ -101,7 +101,7 @@ def _create_trainer(
 def _create_yolo_trainer(
     initialize: Callable[..., None], trainer: BaseTrainer, *args: Any, **kwargs: Any
 ) -> None:
-    if _applies():
+    if not nesting.is_nested() and _applies():
         from . import ultralytics
 
         ultralytics.prepare_unchanged_trainer(trainer)

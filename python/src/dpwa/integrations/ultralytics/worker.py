@@ -15,6 +15,7 @@ from ..._frameworks import require_members
 from ..._native import received
 from ..._native.engine import LOGGER
 from ..._patches.members import replaced
+from ..._process import nesting
 from ..._training.resumption import KEY
 from ...data import Feed, steps_per_epoch
 from .. import standby
@@ -80,9 +81,14 @@ class YoloWorker:
     def train(self, original: Function) -> None:
         if self._trainer.world_size > 1:
             arguments.refuse(arguments.ONE_GPU_EACH)
+        if nesting.is_nested(self._trainer):
+            arguments.refuse(
+                "This YOLO trainer was created before another trainer began, and runs inside it. "
+                "To let it train locally, create it there too, as model.train() does."
+            )
         standby.at_exit.callback(self._folder.remove_private)
         try:
-            with self._patches, self._hidden_warmup:
+            with nesting.executing(self._trainer), self._patches, self._hidden_warmup:
                 original()
         except BaseException as error:
             self._session.abort(error)
