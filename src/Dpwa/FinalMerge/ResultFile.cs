@@ -30,12 +30,19 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     private readonly string _unique = $"{Guid.NewGuid():N}"[..8];
 
     /// <summary>
-    /// Returns the path to write to first. It keeps the extension, because libraries choose the format by it. An existing folder may be a
-    /// mount point, so the path is inside it.
+    /// Returns the path to write to first. It ends with the whole name, because libraries choose the format by its suffixes. An existing
+    /// folder may be a mount point, so the path is inside it.
     /// </summary>
     public string TemporaryFor(string path) => Directory.Exists(path)
         ? Path.Combine(FullPath(path), $".saving-{_unique}-{worker}")
-        : Sibling(path, $".{Path.GetFileNameWithoutExtension(FullPath(path))}.{_unique}-{worker}");
+        : Path.Combine(FolderOf(path), $".saving-{_unique}-{worker}-{NameOf(path)}");
+
+    /// <summary>Moves a model to a path, whatever that holds.</summary>
+    public static void Replace(string path, string written)
+    {
+        Flush(written);
+        Move(written, path);
+    }
 
     /// <summary>Moves a model to a path, or beside a model there that may be better. Returns where it is.</summary>
     /// <param name="path">The file or folder of the final model.</param>
@@ -90,13 +97,25 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
 
     private string PathBeside(string path) => Directory.Exists(path)
         ? Path.Combine(path, $"model.{worker}")
-        : Sibling(path, $"{Path.GetFileNameWithoutExtension(path)}.{worker}");
+        : Path.Combine(FolderOf(path), NameOf(path).Insert(StartOfSuffixes(NameOf(path)), $".{worker}"));
+
+    /// <summary>A suffix begins with a letter, so <c>llama-3.1.weights.h5</c> has two.</summary>
+    private static int StartOfSuffixes(string name)
+    {
+        for (int i = 1; i < name.Length - 1; i++)
+        {
+            if (name[i] == '.' && char.IsLetter(name[i + 1]))
+                return i;
+        }
+
+        return name.Length;
+    }
 
     private static string FullPath(string path) => Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));
 
     private static string FolderOf(string path) => Path.GetDirectoryName(FullPath(path)) ?? "";
 
-    private static string Sibling(string path, string stem) => Path.Combine(FolderOf(path), stem + Path.GetExtension(FullPath(path)));
+    private static string NameOf(string path) => Path.GetFileName(FullPath(path));
 
     /// <summary>Returns true if moving a file or folder would overwrite weights; otherwise, false.</summary>
     private static bool ReplacesModel(string from, string to)
@@ -149,7 +168,7 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     private FileStream? TryLock(string path)
     {
         string folder = FolderOf(path);
-        string file = Path.Combine(folder, $".{Path.GetFileName(FullPath(path))}.dpwa");
+        string file = Path.Combine(folder, $".{NameOf(path)}.dpwa");
         for (int attempt = 0; attempt < MaxLockAttempts; attempt++)
         {
             if (!needsNote() && !File.Exists(file))

@@ -30,4 +30,20 @@ public class ResultFileTests
             return file.Claim(folder["model.pt"], file.TemporaryFor(folder["model.pt"]), id);
         }
     }
+
+    [Theory]
+    [InlineData("model.weights.h5", "model.w2.weights.h5")]
+    [InlineData("llama-3.1.tar.gz", "llama-3.1.w2.tar.gz")]
+    [InlineData("model", "model.w2")]
+    public void The_temporary_name_and_the_name_beside_a_better_model_keep_all_suffixes(string name, string beside)
+    {
+        using var folder = new TemporaryFolder();
+        File.WriteAllText(folder[name], "of the peers");
+        var file = new ResultFile("w2", run: 1, hasMetNobody: true, needsNote: () => false, pause: () => { });
+        string temporary = file.TemporaryFor(folder[name]);
+        File.WriteAllText(temporary, "own");
+
+        Assert.EndsWith(name, temporary, StringComparison.Ordinal);
+        Assert.Equal(folder[beside], file.Claim(folder[name], temporary, new FinalId(Nonce: 1, 1.0, Workers: 1, IsComplete: true)));
+    }
 }
