@@ -11,6 +11,8 @@ internal static class MergeJson
         ["merged"] = result.Merged,
         ["missing"] = new JsonArray([.. result.Missing.Select(name => JsonValue.Create(name))]),
         ["saves"] = result.Saves,
+        ["follows"] = result.Saving is { Follows: true },
+        ["model_id"] = result.Saving?.ModelId ?? 0,
         ["has_final_model"] = result.HasFinalModel,
         ["has_stale_averages"] = result.HasStaleAverages,
         ["summary"] = Of(result.Summary),

@@ -571,11 +571,20 @@ int32_t dpwa_linger(int64_t worker);
 int32_t dpwa_temporary_path(int64_t merge, const char *path, const char **temporary);
 
 /* Tells the other workers that the write has succeeded. Nothing else counts as saved. If written is not NULL, that file or
- * directory is first moved to path, or next to it if path may hold a better model from this run. Returns where it is. */
+ * directory is first moved to path, or next to it if path may hold a better model from this run. Returns where it is.
+ * A worker that follows the saver out of dpwa_stand_by may call it too, which only moves its copy to path. */
 int32_t dpwa_confirm_save(int64_t merge, const char *path, const char *written, const char **chosen);
 
 /* Tells the other workers that the write has failed, so that the next one takes over. */
 int32_t dpwa_fail_save(int64_t merge);
+
+/* Call these two if a command of dpwa run may start several programs in turn. Without dpwa run, they do nothing.
+ * Before the first dpwa_open, pass the program's arguments, or NULL if it must never be skipped. If must_train is 0, the command has
+ * been restarted and is past this program, which must exit with 0. It fails while another program of the command is running. */
+int32_t dpwa_begin_program(const char *command_line, int32_t *must_train);
+
+/* Call it just before the program exits with 0. Otherwise, the next program counts as a retry, and rejoins the same training. */
+int32_t dpwa_program_succeeded(void);
 
 /* Frees the result of a merge. */
 void dpwa_free_merge(int64_t merge);

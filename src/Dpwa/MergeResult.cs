@@ -45,7 +45,13 @@ public sealed class MergeResult
             if (Saving is null)
                 return _summary;
             (string worker, string? path) = Saving.Saver;
-            return _summary with { SavedBy = worker, SavedTo = path, RescueFile = Saves ? RescueFile : null };
+            return _summary with
+            {
+                SavedBy = worker,
+                SavedTo = path,
+                HaveSavesFailed = HaveSavesFailed && path is null,
+                RescueFile = Saves || HaveSavesFailed ? RescueFile : null,
+            };
         }
 
         internal set => _summary = value;
@@ -75,6 +81,9 @@ public sealed class MergeResult
     /// <summary>The file in which this worker keeps the final model until a save is confirmed, or null.</summary>
     internal string? RescueFile { get; set; }
 
+    /// <summary>Whether this worker was the last that could save, and has failed.</summary>
+    internal bool HaveSavesFailed { get; set; }
+
     /// <summary>Without a final model: 0 if this worker has chosen to leave or has come too late, and 1 if it has failed.</summary>
     internal int ExitCode { get; init; }
 
@@ -92,6 +101,7 @@ public sealed class MergeResult
     /// The model is written under a temporary name and then renamed, so a crash never leaves a partial file. The other
     /// workers block until <paramref name="write"/> has returned. If it throws, or the saving worker fails, exits or takes more than ten
     /// minutes, the next rank saves the model instead. You can call this method several times, and each call fails over separately.
+    /// If all workers fail, the last one writes the weights to <c>*.final.safetensors</c> in its working directory.
     /// </remarks>
     /// <param name="path">The file or folder of the final model. Missing parent folders are created.</param>
     /// <param name="write">A callback that writes the model to the temporary path that it receives.</param>

@@ -186,6 +186,9 @@ public sealed record RunSummary
     /// <summary>In the saver, its <see cref="MergeResult.RescueFile"/>.</summary>
     internal string? RescueFile { get; init; }
 
+    /// <summary>Whether the program has tried to save the model, and has failed in every worker that could.</summary>
+    internal bool HaveSavesFailed { get; init; }
+
     /// <summary>The outcome in one sentence.</summary>
     internal string Headline => Outcome switch
     {

@@ -8,6 +8,7 @@
 //   read SAMPLES BATCH_SIZE SEED
 //   save PATH
 //   member END_FILE
+//   trial TARGETS [FATE]
 //   starved SETTINGS FOLDER
 using System.Globalization;
 using System.Runtime.InteropServices;
@@ -36,6 +37,10 @@ switch (args)
 
     case ["read", var samples, var batchSize, var seed]:
         Reader.Run(Number(samples), Number(batchSize), Number(seed));
+        return;
+
+    case ["trial", var targets, .. var fate]:
+        Environment.ExitCode = Trial.Run([.. targets.Split(',').Select(Number)], fate.FirstOrDefault());
         return;
 
     case ["save", var path]:

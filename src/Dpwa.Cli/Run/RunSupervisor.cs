@@ -3,6 +3,7 @@ using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Hosting;
 using Dpwa.Ranks.Client;
+using Dpwa.Storage;
 
 namespace Dpwa.Cli.Run;
 
@@ -91,7 +92,18 @@ internal sealed class RunSupervisor(
             RunId = directory.Record.RunId,
             Record = directory.Record.ToJson(),
             Reports = directory.Record.Reports,
+            Histories = OpenHistories(),
         };
+    }
+
+    /// <summary>With a token, the next launch on this machine restarts the same command, so the histories outlast this one.</summary>
+    private StateStore? OpenHistories()
+    {
+        const string folder = "histories";
+        if (joined is null) return directory.Record.Reports?.Child(folder);
+        StateStore histories = new StateStore(joined.Saved.Folder).Child(folder);
+        if (joined.EarlierStarts == 0) histories.DeleteAll();
+        return histories;
     }
 
     private void Detach(RunPlan plan, bool continuesRun)

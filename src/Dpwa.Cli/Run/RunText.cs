@@ -140,7 +140,13 @@ internal sealed class RunText
 
         if (finished.Results.Any(result => result.HasFailedAsSaver)) Console.Out.WriteLine(FailedAsSaver);
         if (finished.Results.Any(result => result.Outcome is WorkerOutcome.NeverJoined)) Console.Out.WriteLine(NeverJoined);
+        if (finished.Results.Select(result => result.FailedAfterRemoteSaver).FirstOrDefault(name => name is not null) is { } saver)
+            Console.Out.WriteLine(_out.Foreign(FailedAfterRemoteSave(saver)));
     }
+
+    private static string FailedAfterRemoteSave(string saver) =>
+        $"The command has failed after a program whose model only {saver} has saved, on its own machine. If the next program loads that "
+        + "model, save it to a folder that all machines share.";
 
     private static string Describe(WorkerStarted started)
     {
@@ -155,6 +161,7 @@ internal sealed class RunText
         WorkerOutcome.Succeeded => "finished",
         WorkerOutcome.Stopped => "stopped",
         WorkerOutcome.Killed => "killed",
+        WorkerOutcome.RanTwoPrograms => "failed: it ran two programs at once",
         WorkerOutcome.NeverJoined => "failed: it never joined the run",
         _ => $"failed: {ExitCodes.Describe(exitCode)}",
     };

@@ -40,6 +40,8 @@ internal sealed class Saving(
     private ulong _awaitedSaver;
     private TimeSpan _awaitedSince;
 
+    private bool _hasFailed;
+
     /// <summary>The saves that this worker has confirmed itself.</summary>
     private volatile SavedResult? _own;
 
@@ -48,6 +50,9 @@ internal sealed class Saving(
 
     /// <summary>Occurs when a save is known to be done.</summary>
     public event Action? Confirmed;
+
+    /// <summary>Occurs when this worker has failed to write.</summary>
+    public event Action? Failed;
 
     /// <summary>Whether this worker is the saver.</summary>
     public bool Saves => View.Self.Stage == RunStage.Saver;
@@ -63,6 +68,24 @@ internal sealed class Saving(
 
     /// <summary>Whether the saver begins another run, so that all workers need its weights.</summary>
     public bool GoesOn => Has(TrainsAgain);
+
+    /// <summary>Whether this worker has stood by, and now repeats the saver's program up to the next run.</summary>
+    public bool Follows => HasStandbys && !Saves && GoesOn;
+
+    /// <summary>Whether this worker has failed to write, no save is confirmed, and no peer is left to take over.</summary>
+    public bool HaveAllFailed
+    {
+        get
+        {
+            if (!_hasFailed || Saver.Path is not null)
+                return false;
+            bool hasSuccessor = View.Awaited.Any(peer => peer.Stage is RunStage.Finished or RunStage.Standby or RunStage.Saver);
+            return !CanFailOver || !hasSuccessor;
+        }
+    }
+
+    /// <summary>The random number by which all workers know the final model.</summary>
+    public uint ModelId { get; } = end.Result!.Id.Nonce;
 
     /// <summary>Whether peers still lack the result, the news of a save, or the weights for the next run.</summary>
     public bool IsNeeded => end.IsNeeded || IsNeededByStandby();
@@ -137,11 +160,18 @@ internal sealed class Saving(
     /// <inheritdoc cref="ResultFile.TemporaryFor"/>
     public string TemporaryFor(string path) => file.TemporaryFor(path);
 
-    /// <summary>Confirms the current save, and returns where the model is.</summary>
+    /// <summary>Confirms the current save, and returns where the model is. A worker that <see cref="Follows"/> tells nobody.</summary>
     /// <param name="path">The file or folder of the final model; empty if the program does not tell it.</param>
     /// <param name="written">The file or folder to move there; null if the model has been written in place.</param>
     public string Confirm(string path, string? written)
     {
+        if (Follows)
+        {
+            if (written is not null)
+                ResultFile.Replace(path, written);
+            return path;
+        }
+
         string chosen = path;
         string shown = path;
         if (written is not null)
@@ -167,6 +197,8 @@ internal sealed class Saving(
     {
         if (CanFailOver)
             end.Apply(EndEvent.SaveFailed);
+        _hasFailed = !Follows;
+        Failed?.Invoke();
     }
 
     /// <summary>Ends this worker's part, because it shuts down or trains on. That confirms nothing.</summary>

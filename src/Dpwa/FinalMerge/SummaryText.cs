@@ -55,9 +55,13 @@ internal static class SummaryText
         string host = Array.Find(joined, worker => worker.Name == run.SavedBy)?.Host is [_, ..] name ? $" on {name}" : "";
         if (run.SavedTo is not null)
             yield return $"{run.SavedBy} has saved {TheModel(run)} to {run.SavedTo}";
+        else if (run.HaveSavesFailed)
+            yield return $"Warning: every attempt to save {TheModel(run)} has failed.";
         else if (run.SavedBy is not null)
             yield return $"{run.SavedBy}{host} has passed {TheModel(run)} to its program.";
-        if (run.RescueFile is not null)
+        if (run.RescueFile is not null && run.HaveSavesFailed)
+            yield return $"Its weights are in the rescue file {run.RescueFile}";
+        else if (run.RescueFile is not null)
             yield return $"If that has saved it, you can delete the copy in {run.RescueFile}";
         if (run.SilenceWarning is { } warning)
             yield return warning;

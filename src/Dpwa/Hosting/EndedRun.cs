@@ -51,6 +51,7 @@ internal sealed class EndedRun
         };
         Saving?.Confirmed += Result.DeleteRescueFile;
         Saving?.Confirmed += Settle;
+        Saving?.Failed += RescueUnsavedModel;
         Summarize(endedBy);
     }
 
@@ -100,6 +101,7 @@ internal sealed class EndedRun
         // Workers often share a terminal, so only the launcher prints the whole summary, or else the saver.
         RunSummary summary = Result.Summary;
         bool launcherPrints = TryTellLauncher();
+        TellProgram();
         _report.Log(summary, isWhole: Saving is null || (Result.Saves && !launcherPrints));
         if (summary.IsSuspended && _start.Shard.WorldSize > 1)
             _watch.MarkSuspended(Saving!.Saver.Worker);
@@ -160,6 +162,8 @@ internal sealed class EndedRun
     /// <summary>Ends the saving of a worker that shuts down or trains on.</summary>
     public void Close()
     {
+        // The next worker in line may have exited without trying to save.
+        RescueUnsavedModel();
         Settle();
         Saving?.End();
     }
@@ -171,6 +175,7 @@ internal sealed class EndedRun
         _context.Options.HeldRank?.Report(null);
         Offer.Withdraw();
         _watch.UnmarkSuspended();
+        _start.Program?.BeginTraining(EndsRun ? _heartbeats.Id.NextNumber : _heartbeats.Id.Number);
         _isSuperseded = true;
     }
 
@@ -224,12 +229,34 @@ internal sealed class EndedRun
         TryTellLauncher();
     }
 
+    /// <summary>Writes the rescue file if this worker has failed to save, and no other has saved or is left to try.</summary>
+    private void RescueUnsavedModel()
+    {
+        if (_isSuperseded || Saving is not { HaveAllFailed: true } || Result.HaveSavesFailed)
+            return;
+        Result.HaveSavesFailed = true;
+        NoteRescueFile(Result.RescueFile ?? _rescue.TrySaveSharedState());
+        if (Result.RescueFile is { } path)
+            _context.Log.Visible.RescuesUnsavedModel(path);
+    }
+
+    /// <summary>Lets the command's next program begin another training, unless this worker has only left, as after a preemption.</summary>
+    private void TellProgram()
+    {
+        RunSummary summary = Result.Summary;
+        if (!EndsRun || (End.Request.IsLeaving && !summary.IsFinal))
+            return;
+        bool isSaverRemote = summary.SavedBy is { } saver && _start.Launcher?.HasMark(saver, WorkerMark.Joined) is false;
+        _start.Program?.EndTraining(_heartbeats.Id.NextNumber, isSaverRemote ? summary.SavedBy : null);
+    }
+
     /// <summary>Tells the launcher how the saving stands, and leaves a marker so that absent workers do not train again.</summary>
     private void Settle()
     {
         if (_isSuperseded)
             return;
         TryTellLauncher();
+        TellProgram();
         if (!Result.CompletesRun)
             return;
 

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using Dpwa.Configuration;
 using Dpwa.Join;
 using Dpwa.Membership;
+using Dpwa.Monitoring;
 using Dpwa.Storage;
 
 namespace Dpwa.Hosting;
@@ -35,6 +36,9 @@ internal sealed record WorkerStart
     /// <summary>The <see cref="WorkerReports"/> that <c>dpwa run</c> reads, or null.</summary>
     public StateStore? Launcher { get; init; }
 
+    /// <summary>This process, if the worker is the one that <c>dpwa run</c> has started; otherwise, null.</summary>
+    public LaunchedProgram? Program { get; init; }
+
     /// <summary>The folder for the checkpoint of a worker that is cut off; null to write none.</summary>
     public string? RescueFolder { get; init; }
 }
@@ -42,7 +46,7 @@ internal sealed record WorkerStart
 /// <summary>
 /// Remembers how the earlier runs of this process ended. After a final merge, the next connection starts a new run, such as
 /// the next fold of a cross-validation, even if peers are still in the previous one. Without a final merge, as after an
-/// exception, it rejoins the previous run.
+/// exception, it rejoins the previous run. Under <c>dpwa run</c>, the numbers continue those of the command's earlier programs.
 /// </summary>
 /// <param name="isRestarted">Whether a launcher has restarted the process.</param>
 /// <param name="store">Returns the <see cref="WorkerStart.Store"/>.</param>
@@ -69,10 +73,11 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     /// <summary>Returns how a new connection begins.</summary>
     public WorkerStart Next(DpwaOptions options, WorkerAddress self, DataShard shard)
     {
-        // A token belongs to one run, so a machine that arrives at its very end does not begin another one.
-        WorkerStart next = _next.GetValueOrDefault(Key(options, self))
-            ?? new() { IsReturning = isRestarted || options.HasToken, Uptime = UptimeAt(options.TimeProvider.GetUtcNow()) };
-        next = next with { Shard = shard, Store = store?.Invoke(options), RescueFolder = RescueFolder };
+        LaunchedProgram? program = ProgramOf(options, self);
+        program?.BeginOrExit(WorkerLog.Of(options).Visible);
+        WorkerStart next = _next.GetValueOrDefault(Key(options, self)) ?? First(options, program);
+        next = next with { Shard = shard, Store = store?.Invoke(options), RescueFolder = RescueFolder, Program = program };
+        program?.BeginTraining(next.RunNumber);
 
         // Simulated workers have a series of their own, and neither a machine nor a launcher.
         if (this != OfThisProcess)
@@ -83,12 +88,34 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     /// <summary>Records that a worker's connection has been closed.</summary>
     public void Closed(DpwaOptions options, WorkerAddress self, RunId run, bool hasMerged, string? saver)
     {
-        // Without a fixed port or discovery, there is no way to tell whether the next connection is the same worker.
-        if (self.Port == 0 && options.Discovery is null)
+        if (IsAnonymous(options, self))
             return;
         _next[Key(options, self)] = hasMerged
             ? new() { RunNumber = run.NextNumber, LastSaver = saver }
             : new() { RunNumber = run.Number, IsRejoining = true, IsReturning = true };
+    }
+
+    /// <summary>Without a fixed port or discovery, there is no way to tell whether the next connection is the same worker.</summary>
+    private static bool IsAnonymous(DpwaOptions options, WorkerAddress self) => self.Port == 0 && options.Discovery is null;
+
+    private LaunchedProgram? ProgramOf(DpwaOptions options, WorkerAddress self)
+    {
+        LaunchedProgram? program = LaunchedProgram.OfThisProcess;
+        bool isLaunchedWorker = this == OfThisProcess && self.Name == program?.Worker && !IsAnonymous(options, self);
+        return isLaunchedWorker ? program : null;
+    }
+
+    private WorkerStart First(DpwaOptions options, LaunchedProgram? program)
+    {
+        byte number = program?.FirstNumber ?? 1;
+        return new WorkerStart
+        {
+            RunNumber = number,
+
+            // A token belongs to one run, so a machine that arrives at its very end does not begin another one.
+            IsReturning = isRestarted || options.HasToken || program is { IsRetry: true },
+            Uptime = number == 1 ? UptimeAt(options.TimeProvider.GetUtcNow()) : TimeSpan.Zero,
+        };
     }
 
     private TimeSpan UptimeAt(DateTimeOffset now)

@@ -423,6 +423,22 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             throw new DpwaJoinException($"Another machine has taken over {_self.Name} while this one was unreachable. Join the run again.");
         if (Options.HeldRank is { Stopped: { IsCompleted: true } stopped })
             throw DpwaJoinException.StoppedBy(stopped.Result);
+        if (Entry.LatestTraining != 0)
+            ThrowIfFinishedBefore(Entry.LatestTraining);
+    }
+
+    /// <summary>Refuses to repeat a training that the run has left behind. With a checkpoint, the program only passes through it.</summary>
+    private void ThrowIfFinishedBefore(byte latest)
+    {
+        RunId own = Parts.Heartbeats.Id;
+        if (own.Precedes(new RunId { Number = latest }) && !Entry.Experiment.HasCheckpoint)
+        {
+            throw Refused($"the run has reached training {latest} of its command, but this process is at training {own.Number}, which has "
+                + "ended and would be repeated. To continue, let the program resume from its checkpoints. To train anew, start another "
+                + "run; with a token, add --run NAME");
+        }
+
+        Entry.LatestTraining = 0;
     }
 
     private DpwaConfigurationException Rejected(PeerRecord peer, Failure reason)

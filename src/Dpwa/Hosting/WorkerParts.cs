@@ -34,7 +34,10 @@ internal sealed class WorkerParts
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
         Sessions = new(endpoint, Heartbeats, History, start.Store);
         Tasks = new(endpoint, waiter);
-        Entry = new(endpoint, transport: endpoint, Heartbeats, History, () => Sessions.Current.Data);
+        Entry = new(endpoint, transport: endpoint, Heartbeats, History, () => Sessions.Current.Data)
+        {
+            LatestTraining = start.Program?.LatestBeforeRestart ?? 0,
+        };
         Rejections = new(endpoint, transport: endpoint, Heartbeats, History);
         Loop = new(endpoint, Heartbeats, History, start.Shard);
         if (endpoint.Options.HasToken)
@@ -96,6 +99,7 @@ internal sealed class WorkerParts
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Preparing);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Ended);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Saves);
+        Start.Program?.WarnOfPredecessor(Endpoint.Log.Visible);
         Endpoint.Options.HeldRank?.Report(null);
     }
 

@@ -23,6 +23,9 @@ internal enum WorkerMark
     /// <summary>The run has rejected the worker, or the worker has lost its route. A restart would make it finish alone.</summary>
     CannotJoin,
 
+    /// <summary>A program was refused, because another of the same command was running. A shell may hide that failure.</summary>
+    RanTwoPrograms,
+
     /// <summary>The relay keeps a model of the run. The launcher sets it.</summary>
     RelayHasModel,
 }
@@ -104,9 +107,11 @@ internal static class WorkerReports
         if (summary.Outcome is RunOutcome.Left or RunOutcome.AlreadyEnded)
             return 0;
 
-        // A summary that knows where the model is saved is best. Among equals, the saver's own wins.
+        // A summary that knows where the model is saved is best, and then one that knows that it is not. Among equals, the saver's wins.
         int priority = 1;
         if (summary.SavedTo is not null)
+            priority += 4;
+        else if (summary.HaveSavesFailed)
             priority += 2;
         if (summary.SavedBy == worker)
             priority++;

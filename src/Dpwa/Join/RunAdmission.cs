@@ -61,7 +61,7 @@ internal sealed class RunAdmission(WorkerContext context, Heartbeats heartbeats,
         if (verdict is Compatibility.Fits)
             entry.Experiment.Accept(run.Run.Fingerprints, isLive: !run.IsOrphaned);
         else if (heartbeats.Id.HasOtherNumberThan(run.Header.Run) && heartbeats.Id.Precedes(run.Header.Run))
-            context.Log.Visible.Once("later run")?.RelayKeepsLaterRun(run.Offer.Run);
+            NoteLaterTraining(run.Offer.Run);
         return verdict;
     }
 
@@ -91,6 +91,14 @@ internal sealed class RunAdmission(WorkerContext context, Heartbeats heartbeats,
         (string loaded, string newer) = entry.Rollback.Choice!.Value;
         return $"the program has loaded {loaded} although {newer} is newer, and the relay's model would undo that rollback. "
             + $"{RollbackCheck.Remedy}. To continue this run, load its newest checkpoint";
+    }
+
+    private void NoteLaterTraining(byte number)
+    {
+        // Without a checkpoint, this worker is about to be refused.
+        entry.LatestTraining = number;
+        if (entry.Experiment.HasCheckpoint)
+            context.Log.Visible.Once("later run")?.RelayKeepsLaterRun(number);
     }
 
     /// <summary>Returns true if a live run of another experiment refuses this worker; false if it may have to give up itself.</summary>

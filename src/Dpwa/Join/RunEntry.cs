@@ -30,6 +30,9 @@ internal sealed class RunEntry(
 
     public RollbackCheck Rollback => Experiment.Rollback;
 
+    /// <summary>The latest training that the relay or a restarted command knows of, until it has been checked; otherwise, 0.</summary>
+    public byte LatestTraining { get; set; }
+
     /// <summary>This worker, as its checkpoints name it.</summary>
     public CheckpointSource Source => new(Rollback.Scope, heartbeats.Id.Number, heartbeats.View.Self.Rank);
 

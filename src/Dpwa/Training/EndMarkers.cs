@@ -37,31 +37,35 @@ internal sealed class EndMarkers(StateStore? store)
     public string? SaverOfSuspended(uint run) => SaverIn(store?.Read(SuspensionMarker) ?? store?.Read(LaterSuspensionMarker), run);
 
     /// <summary>Leaves a marker for each absent worker, and removes those of workers that have returned since the last call.</summary>
-    public void Write(IEnumerable<string> absent, uint run, string saver)
+    public void Write(IEnumerable<string> absent, RunId run, string saver)
     {
         string[] away = [.. absent.Take(MaxMarkers)];
         foreach (string worker in _marked.Except(away))
             store?.Delete(MarkerOf(worker));
         foreach (string worker in away.Except(_marked))
-            store?.TryWrite(MarkerOf(worker), $"{run}\n{saver}");
+            store?.TryWrite(MarkerOf(worker), $"{run.Value}\n{saver}\n{run.Number}");
         _marked = away;
     }
 
     /// <summary>Deletes a worker's marker, and returns the saver that it names; null if there is none for this run.</summary>
     /// <param name="worker">The name of the worker.</param>
     /// <param name="run">The ID of the run, or null to accept any.</param>
-    public string? Take(string worker, uint? run)
+    /// <param name="number">The number of the worker's training, which the end of an earlier one does not concern.</param>
+    public string? Take(string worker, uint? run, byte number)
     {
         string marker = MarkerOf(worker);
         if (store?.Read(marker) is not { } text)
             return null;
         store.Delete(marker);
-        return SaverIn(text, run);
+        return EndedTrainingIn(text).Precedes(new RunId { Number = number }) ? null : SaverIn(text, run);
     }
+
+    private static RunId EndedTrainingIn(string marker) =>
+        new() { Number = byte.TryParse(marker.Split('\n').ElementAtOrDefault(2), out byte number) ? number : (byte)1 };
 
     private static string? SaverIn(string? marker, uint? run)
     {
-        if (marker?.Split('\n') is not [var id, var saver])
+        if (marker?.Split('\n') is not [var id, var saver, ..])
             return null;
         if (run is not null && id != $"{run}")
             return null;

@@ -77,7 +77,7 @@ internal sealed class RunWatch(
         _hasBegun = true;
         _markers.DeleteSuspension();
         RunId id = heartbeats.Id;
-        string? saver = _markers.Take(context.Name, id.Precedence == RunPrecedence.Returning ? null : id.Value);
+        string? saver = _markers.Take(context.Name, id.Precedence == RunPrecedence.Returning ? null : id.Value, id.Number);
         bool hasPeers = context.Peers.Count > 0 || context.Options.Discovery is not null;
         bool isResuming = id.Precedence is RunPrecedence.Returning or RunPrecedence.Restored;
         if (!hasPeers || !isResuming || context.Peers.HasMetAny)
@@ -112,7 +112,7 @@ internal sealed class RunWatch(
     }
 
     /// <inheritdoc cref="EndMarkers.Write"/>
-    public void MarkEnded(IEnumerable<string> absent, string saver) => _markers.Write(absent, heartbeats.Id.Value, saver);
+    public void MarkEnded(IEnumerable<string> absent, string saver) => _markers.Write(absent, heartbeats.Id, saver);
 
     /// <summary>Leaves the marker of a suspended run.</summary>
     public void MarkSuspended(string saver) => _markers.WriteSuspension(heartbeats.Id, saver);
@@ -134,8 +134,9 @@ internal sealed class RunWatch(
 
         // Ignore peers that shut down cleanly: they have been logged, and would have announced any final model.
         bool hasLostPeers = Array.Exists(members.Gone, static peer => peer.HasFailed);
+        RunId id = heartbeats.Id;
         if (hasLostPeers || _isAlone)
-            FoundNobody(_markers.Take(context.Name, heartbeats.Id.Value) ?? _markers.SaverOfSuspended(heartbeats.Id.Value));
+            FoundNobody(_markers.Take(context.Name, id.Value, id.Number) ?? _markers.SaverOfSuspended(id.Value));
     }
 
     private static bool HasCompleteModel(MembershipSnapshot members) =>

@@ -110,6 +110,36 @@ public sealed class SavingTests : IDisposable
         Assert.Equal([Model], Directory.GetFileSystemEntries(_folder.Location));
     }
 
+    [Theory]
+    [InlineData("fails")]
+    [InlineData("exits")]
+    [InlineData("saves")]
+    public void The_rescue_file_is_written_only_if_every_save_fails(string secondWorker)
+    {
+        using var training = new Scenario(2);
+        training.Cluster.RescueFolder = Directory.CreateDirectory(_folder["rescue"]).FullName;
+        Array.ForEach(training.Workers, worker => training.StartLoop(worker, dpwa => dpwa.Steps(20)));
+        training.RunLoops();
+
+        FailToSave(0);
+        if (secondWorker == "fails")
+            FailToSave(1);
+        else if (secondWorker == "saves")
+            training[1].Merged!.Save(Model, Weights);
+        training[1].Dpwa.Dispose();
+        training.Cluster.Run(TimeSpan.FromSeconds(1));
+        training[0].Dpwa.Dispose();
+
+        string[] rescued = Directory.GetFiles(_folder["rescue"]);
+        RunSummary summary = training[secondWorker == "fails" ? 1 : 0].Merged!.Summary;
+        Assert.Equal(secondWorker != "saves", summary.HaveSavesFailed);
+        Assert.Equal(secondWorker != "saves", rescued.Any(path => $"{summary}".Contains(path, StringComparison.Ordinal)));
+        Assert.Equal(secondWorker == "saves", rescued is []);
+
+        void FailToSave(int worker) =>
+            Assert.Throws<IOException>(() => training[worker].Merged!.Save(Model, _ => throw new IOException("The disk is full.")));
+    }
+
     [Fact]
     public void A_timed_out_saver_leaves_the_next_save_to_its_replacement()
     {

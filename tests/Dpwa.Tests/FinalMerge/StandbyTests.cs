@@ -37,6 +37,7 @@ public sealed class StandbyTests : IDisposable
 
         Assert.Equal([Saving.Returns, 0, 0], CodesAfter(seconds: 1));
         Assert.Single(_fleet[1].Logs.Of(nameof(LogMessages.StandsBy)));
+        Assert.True(_fleet[0].Result.Summary.HaveSavesFailed);
         AssertRescued();
     }
 

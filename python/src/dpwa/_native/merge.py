@@ -36,6 +36,8 @@ class MergeState(NamedTuple):
     merged: int
     missing: list[str]
     saves: bool  #: whether this worker is the saver
+    follows: bool  #: whether it has stood by, and now follows the saver into another training
+    model_id: int  #: the random number by which all workers know the final model
     has_final_model: bool
     has_stale_averages: bool  #: whether its moving averages must make up for a pause
     summary: dict[str, Any]  #: the fields of ``RunSummary``
@@ -51,9 +53,13 @@ class MergeCore(NamedTuple):
         self, path: str, write: Callable[[str], object], all_ranks: bool
     ) -> str | None:
         """Has one worker write to a temporary path and rename it; see ``MergeResult.save``."""
-        merge = self._merge_for(all_ranks)
-        if not merge.await_turn(path):
+        if not self._merge_for(all_ranks).await_turn(path):
             return None
+        return self.write_atomically(path, write, all_ranks)
+
+    def write_atomically(self, path: str, write: Callable[[str], object], all_ranks: bool) -> str:
+        """Writes in this worker, which has the turn or follows the saver."""
+        merge = self._merge_for(all_ranks)
         temporary = None
         try:
             merge.take_final_model()

@@ -62,6 +62,8 @@ internal enum WorkerOutcome
     Killed,
     // It has exited with 0, but trained alone or not at all.
     NeverJoined,
+    // It has exited with 0, but one of its programs was refused because another was running.
+    RanTwoPrograms,
 }
 
 /// <summary>The end of a worker's last process, and the time since its first one started.</summary>
@@ -77,4 +79,7 @@ internal sealed record WorkerResult(string Name, WorkerOutcome Outcome, int Exit
 
     /// <summary>Whether the program has failed after it had the final model to save.</summary>
     public bool HasFailedAsSaver { get; init; }
+
+    /// <summary>The saver on another machine, if the command has failed between two trainings in different programs; else null.</summary>
+    public string? FailedAfterRemoteSaver { get; init; }
 }

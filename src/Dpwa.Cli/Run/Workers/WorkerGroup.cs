@@ -72,6 +72,9 @@ internal sealed class WorkerGroup : IDisposable
     /// <summary>The folder in which the workers report; null if they print their summaries themselves, and are not checked.</summary>
     public StateStore? Reports { get; init; }
 
+    /// <summary>The folder with each worker's <see cref="CommandHistory"/>; null if every program counts its trainings from 1.</summary>
+    public StateStore? Histories { get; init; }
+
     /// <summary>Whether a worker fails if its program exits without having joined.</summary>
     public bool RequiresJoin { get; } = Environment.GetEnvironmentVariable(RequireJoinVariable) is not "0";
 

@@ -6,6 +6,7 @@ using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Hosting;
 using Dpwa.Ranks;
+using Dpwa.Storage;
 
 namespace Dpwa.Cli.Run.Workers;
 
@@ -89,6 +90,8 @@ internal sealed class WorkerProcess
         }
     }
 
+    private StateStore? History => _group.Histories?.Child(StateStore.Hash(Name));
+
     private bool HasYetToJoin => _spec.HasPeers && _group is { RequiresJoin: true, Reports: not null } && !Has(WorkerMark.Joined);
 
     /// <summary>Runs until the worker has ended and will not be restarted.</summary>
@@ -115,11 +118,13 @@ internal sealed class WorkerProcess
 
             _group.OnEnd(Name);
             await CloseLogAsync();
+            string? remoteSaver = History is { } history ? CommandHistory.In(history)?.RemoteSaver : null;
             return new WorkerResult(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
             {
                 RunEnd = outcome is WorkerOutcome.Succeeded && (Has(WorkerMark.Saves) || end is RankAction.Suspend) ? end : null,
                 IsRunUnfinished = Has(WorkerMark.Unfinished),
-                HasFailedAsSaver = outcome is WorkerOutcome.Failed && Has(WorkerMark.Saves),
+                HasFailedAsSaver = outcome is WorkerOutcome.Failed && Has(WorkerMark.Saves) && remoteSaver is null,
+                FailedAfterRemoteSaver = outcome is WorkerOutcome.Failed ? remoteSaver : null,
             };
         }
     }
@@ -233,6 +238,7 @@ internal sealed class WorkerProcess
         variables[WorkerGroup.RestartCountVariable] = $"{restartCount}";
         variables[LaunchRecord.Variable] = _group.Record;
         variables[WorkerReports.Variable] = _group.Reports?.Folder;
+        variables[LaunchedProgram.Variable] = History?.Folder;
         variables[WorkerReports.StartVariable] = $"{DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()}";
     }
 
@@ -277,6 +283,7 @@ internal sealed class WorkerProcess
         // After the end of its run, a restarted worker would train it again, or repeat the same error forever.
         if (end is not null) return "its run has ended";
         if (Has(WorkerMark.CannotJoin)) return "it cannot join the run";
+        if (Has(WorkerMark.RanTwoPrograms)) return "its command runs two programs at once";
         return null;
     }
 
@@ -302,6 +309,7 @@ internal sealed class WorkerProcess
         if (_group.Killing.IsCancellationRequested && exitCode == ExitCodes.BySignal(Libc.SigKill)) return WorkerOutcome.Killed;
         if (_group.StopSignal is { } signal && (exitCode == 0 || exitCode == ExitCodes.BySignal(signal))) return WorkerOutcome.Stopped;
         if (exitCode != 0) return WorkerOutcome.Failed;
+        if (Has(WorkerMark.RanTwoPrograms)) return WorkerOutcome.RanTwoPrograms;
         return HasYetToJoin ? WorkerOutcome.NeverJoined : WorkerOutcome.Succeeded;
     }
 
