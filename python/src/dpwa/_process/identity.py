@@ -41,6 +41,7 @@ class CurrentTraining(Protocol):
 
 _training: CurrentTraining | None = None
 _is_island: bool | None = None  #: the choice made in init(), or None to detect it
+_acts_as_main = False  #: set within acting_as_main()
 
 
 class WorkerInfo(NamedTuple):
@@ -102,16 +103,34 @@ def is_main_process() -> bool:
     :attr:`dpwa.Training.is_main`, so the next rank takes over if rank 0 fails or hangs. In an
     island, only the island's rank 0 can be the main process.
     """
-    if _training:
+    if _training and not _acts_as_main:
         return _training.is_main
     return is_main_worker() and rank_in_island() == 0
 
 
 def is_main_worker(info: WorkerInfo | None = None) -> bool:
     """Like :func:`is_main_process`, but ``True`` in every rank of the main process's island."""
+    if _acts_as_main:
+        return True
     if _training:
         return _training.is_main_worker
     return starts_run(info or worker_info())
+
+
+@contextlib.contextmanager
+def acting_as_main() -> Iterator[None]:
+    """Makes this worker the main process within a block, so that a framework writes its files."""
+    global _acts_as_main
+    before = _acts_as_main
+    _acts_as_main = True
+    try:
+        yield
+    finally:
+        _acts_as_main = before
+
+
+def is_acting_as_main() -> bool:
+    return _acts_as_main
 
 
 def starts_run(info: WorkerInfo) -> bool:

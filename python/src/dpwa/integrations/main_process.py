@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Callable, Generic, NamedTuple, TypeVar, cast
 
 from .._native import received
 from .._native.engine import LOGGER, tell
+from . import followers
 from .files import exists, has_stamp, stamp_of
 
 if TYPE_CHECKING:
@@ -36,6 +37,9 @@ BEFORE_START = -1
 
 # The engine's limit for an encoded record.
 MAX_RECORD_BYTES = 4096
+
+# The record has room for the stamps of this many checkpoints of the final model.
+MAX_FINAL = 8
 
 State = TypeVar("State")
 
@@ -66,6 +70,8 @@ class Record(NamedTuple):
     best: list[Origin]
     #: The stamp of the latest checkpoint, or :data:`ABSENT_STAMP`.
     last: int
+    #: The stamps of the checkpoints that were written after the final merge.
+    final: tuple[int, ...] = ()
 
     def encode(self) -> bytes:
         return received.pack(self._asdict())
@@ -78,6 +84,7 @@ class Record(NamedTuple):
             state=decode_state(fields.get("state")),
             best=received.items(fields.get("best"), Origin.decode),
             last=received.count(fields.get("last")),
+            final=tuple(received.items(fields.get("final", []), received.count)[-MAX_FINAL:]),
         )
 
 
@@ -131,6 +138,10 @@ class MainProcessRole(abc.ABC, Generic[State]):
     @abc.abstractmethod
     def best_paths(self) -> list[str]:
         """Returns the best checkpoint of each monitored metric, or "" where there is none yet."""
+
+    @abc.abstractmethod
+    def mirror_final_checkpoints(self) -> list[str]:
+        """Passes the checkpoints of the final model to :meth:`_mirror`, and returns their paths."""
 
     def begin(self) -> None:
         """Loads the run's record, because every worker needs the best metric for early stopping."""
@@ -190,10 +201,13 @@ class MainProcessRole(abc.ABC, Generic[State]):
     def report_absent_best(self) -> list[str]:
         """Warns of the best checkpoints that are not on this machine's disk, and returns them.
 
-        A worker without the role first adopts the latest record, to learn which are the best.
+        A worker without the role first adopts the latest record, to learn which are the best. If it
+        follows the saver, it writes those itself that hold the final model.
         """
         if not self._has_role:
             self._adopt_record()
+        if followers.is_follower(self._training.core):
+            self._written.update(self.mirror_final_checkpoints())
         absent = self._lead("find the best checkpoints", self._find_absent_best)
         for path, origin in absent:
             LOGGER.warning(
@@ -204,6 +218,17 @@ class MainProcessRole(abc.ABC, Generic[State]):
                 origin.host,
             )
         return [path for path, _ in absent]
+
+    def _mirror(
+        self, path: str, stamp: int, write: Callable[[str], None], may_be_deleted: bool = False
+    ) -> None:
+        """Calls ``followers.mirror``, unless a follower has the saver's very checkpoint."""
+        core = self._training.core
+        if followers.is_follower(core):
+            has_it = self._lead("find a checkpoint", lambda: has_stamp(path, stamp))
+            if has_it:
+                return
+        followers.mirror(core, path, write, all_ranks=True, may_be_deleted=may_be_deleted)
 
     def _find_absent_best(self) -> list[tuple[str, Origin]]:
         best = zip(self.best_paths(), self._origins())
@@ -279,11 +304,15 @@ class MainProcessRole(abc.ABC, Generic[State]):
     def _send(self, written: str) -> Record:
         """Publishes a record, and returns it as :meth:`_read` will, so that the two are equal."""
         stamp = stamp_of(written) if written else None
+        final = self._record.final
+        if stamp and self._training.core.result is not None:
+            final = (*final, stamp)[-MAX_FINAL:]
         record = Record(
             progress=max(self._progress, self._record.progress),
             state=self.export_state(),
             best=self._origins(written),
             last=stamp or self._record.last,
+            final=final,
         )
         text = record.encode()
         # The record continues that of a peer, whose size or steps may have been at their limits.

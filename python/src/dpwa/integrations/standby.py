@@ -6,7 +6,8 @@ things happens:
 
 - The saver's script ends. They exit without returning.
 - The saver is lost. The next worker returns in its place.
-- The saver starts another training. All return with its weights, and follow it there.
+- The saver starts another training. All return with its weights, and follow it there. The module
+  ``followers`` gives them the files that it has saved.
 
 The engine's ``Saving`` class decides which. This module handles the process: signals and exits.
 """
@@ -24,9 +25,10 @@ from typing import NoReturn
 
 from .._native.engine import LOGGER
 from .._native.signals import TerminationWatch
-from .._process import machine
+from .._process import machine, program
 from .._training.core import TrainingCore
 from .._worker.handle import close_at_exit_of_child
+from . import followers
 
 # The exit code by which shells report a process that SIGTERM has ended.
 TERMINATED = 128 + signal.SIGTERM
@@ -48,6 +50,8 @@ def stand_by(training: TrainingCore) -> None:
     else:
         with _default_signal_handlers():
             _wait_for_turn(training)
+    if followers.is_follower(training):
+        _wait_for_other_followers(training)
     _release_others_later(training)
     _watch_termination(training)
 
@@ -64,6 +68,15 @@ def _wait_for_turn(training: TrainingCore) -> None:
             raise RuntimeError("it has not received the final model")
     except Exception as error:
         fail(training, f"This worker cannot run the rest of the program: {error}")
+
+
+def _wait_for_other_followers(training: TrainingCore) -> None:
+    """Lets those of one machine run in turn, because they read and write the same files."""
+    LOGGER.warning(
+        "This worker now repeats the code between two trainings. If that appends to a file "
+        "or uploads, guard it with the flag for the main process."
+    )
+    training.island.lead("follow the saver", lambda: bool(machine.followers_turn().acquire()))
 
 
 @contextlib.contextmanager
@@ -88,6 +101,7 @@ def _release_others_later(training: TrainingCore) -> None:
     def on_next_training() -> None:
         was_pending = finalizer.detach()
         if was_pending:
+            followers.leave_receipts(training)
             machine.followers_turn().release()
             training.engine.release_standbys(trains_again=True)
 
@@ -99,19 +113,13 @@ def _release_others_later(training: TrainingCore) -> None:
 
 
 def keep_final_model(training: TrainingCore) -> None:
-    """Writes the saver's rescue checkpoint. A worker that follows the saver waits for its turn.
+    """Writes the saver's rescue checkpoint.
 
     Call it in all ranks, once the framework has restored the script's signal handlers.
     """
     _watch_termination(training)
     training.engine.keep_final_model()
     training.engine.release_model()
-    if not training.is_main_worker:
-        LOGGER.warning(
-            "This worker now repeats the code between two trainings. If that appends to a file "
-            "or uploads, guard it with the flag for the main process."
-        )
-        training.island.lead("follow the saver", lambda: bool(machine.followers_turn().acquire()))
 
 
 def _watch_termination(training: TrainingCore) -> None:
@@ -143,6 +151,8 @@ def exit_now(training: TrainingCore, code: int) -> NoReturn:
     """Exits without the script's ``finally`` blocks and exit handlers, which might save."""
     try:
         training.close()
+        if code == 0:
+            program.report_success()
         sys.stdout.flush()
         sys.stderr.flush()
         for child in multiprocessing.active_children():

@@ -9,6 +9,7 @@ from __future__ import annotations
 import collections
 import os
 import re
+from collections.abc import Collection
 from typing import TYPE_CHECKING, NamedTuple
 
 import torch
@@ -26,7 +27,8 @@ if TYPE_CHECKING:
 MAX_BEST = 16
 
 # A checkpoint of the run may have the name of an unrelated file on this disk. It must keep its
-# place in the ranking, so it is listed in this subfolder, which does not exist.
+# place in the ranking, so it is listed in this subfolder. That exists only if a worker that follows
+# the saver writes its copy of the final model there.
 ELSEWHERE = "_on-another-machine"
 
 # The parts of a file name that differ between the checkpoints of one callback: the values of the
@@ -86,6 +88,10 @@ class CheckpointFiles:
             logger_versions.is_automatic(trainer.logger)
             and internals.logger_version(trainer.logger) == self._version_of_folder()
         )
+
+    @property
+    def callback(self) -> ModelCheckpoint:
+        return self._callback
 
     @property
     def _folder(self) -> str:
@@ -208,6 +214,29 @@ class CheckpointFiles:
         if VARIABLE_PARTS.sub("", path) != VARIABLE_PARTS.sub("", usual_path):
             return False
         return files.is_inside(self._folder, path)
+
+    def claim_final_paths(self, listed: FileList, final_stamps: Collection[int]) -> dict[str, int]:
+        """Returns the paths and stamps of the best and the last file, if they are the final model.
+
+        The program may load a fixed name such as ``last.ckpt``, so an older file of that name is to
+        be replaced. A name that a peer has chosen replaces nothing.
+        """
+        callback = self._callback
+        usual_last = self._usual_path(callback.CHECKPOINT_NAME_LAST)
+        stamps = {}
+        for file, attribute, usual_path in (
+            (listed.best, "best_model_path", self._usual_path()),
+            (listed.last, "last_model_path", usual_last),
+        ):
+            named = os.path.join(self._folder, *file.name.split("/"))
+            if file.stamp is None or file.stamp not in final_stamps:
+                continue
+            if not self._could_choose(named, usual_path):
+                continue
+            if named == usual_path:
+                setattr(callback, attribute, named)
+            stamps[getattr(callback, attribute)] = file.stamp
+        return stamps
 
     def adopt(self, listed: FileList, paths: dict[str, str]) -> None:
         """Gives the callback a list, whose names :meth:`locate` has turned into ``paths``."""

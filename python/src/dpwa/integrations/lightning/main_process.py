@@ -172,7 +172,22 @@ class LightningMainProcess(MainProcessRole[State]):
         self._has_reported_absent_best = True
         for callback in self._checkpointers:
             self._save_last_with(callback, absent_best)
+        if self._session.is_unchanged_program:
+            self.publish()  # last.ckpt may be a link, which the callback makes after its last save
+            self.mirror_final_checkpoints()
         return self._last_file
+
+    def mirror_final_checkpoints(self) -> list[str]:
+        mirrored = []
+        for own, listed in zip(self._files, cast(State, self._record.state).checkpoints):
+            write = functools.partial(self._write_copy, own.callback)
+            for path, stamp in own.claim_final_paths(listed, self._record.final).items():
+                self._mirror(path, stamp, write)
+                mirrored.append(path)
+        return mirrored
+
+    def _write_copy(self, callback: ModelCheckpoint, path: str) -> None:
+        self._trainer.save_checkpoint(path, callback.save_weights_only)
 
     def _save_last_with(self, callback: ModelCheckpoint, absent_best: list[str]) -> None:
         saves = internals.CheckpointSaves(self._trainer, callback)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -13,7 +14,7 @@ from ..._native.engine import LOGGER
 from ..._process import identity
 from ...data import share_of
 from ...training import Training
-from .. import files
+from .. import files, followers
 from ..counters import make_plain
 from ..session import Session
 from . import internals, package
@@ -175,8 +176,18 @@ class DpwaStrategy(LateBase):
         if self.training and isinstance(self, AllRanks) and "optimizer_states" in checkpoint:
             checkpoint["dpwa"] = self._session.core.resumption.state()
 
-        if self._is_at(FitStage.FINISHED):
-            self._save_final_model(checkpoint, filepath, storage_options)
+        write = functools.partial(self._write_checkpoint, checkpoint, storage_options)
+        if identity.is_acting_as_main():
+            write(filepath)  # a follower's copy of one of the saver's checkpoints
+        elif self._is_at(FitStage.FINISHED):
+            # If the saver fails to write, the next worker takes over.
+            self._session.core.merge().save(filepath, write, all_ranks=True)
+            followers.mirror(self._session.core, filepath, write, all_ranks=True)
+        elif self._is_at(FitStage.STOPPED):
+            # A hook at the end of the training saves, as on_train_end may.
+            if self._session.is_main:
+                super().save_checkpoint(checkpoint, filepath, storage_options)
+            followers.mirror(self._session.core, filepath, write, all_ranks=True)
         elif self._session.is_main:
             super().save_checkpoint(checkpoint, filepath, storage_options)
             if self._is_at(FitStage.TRAINING):
@@ -185,20 +196,15 @@ class DpwaStrategy(LateBase):
         if self._last_fit:
             self._last_fit.has_saved_in_batch = True
 
-    def _save_final_model(
-        self, checkpoint: dict[str, Any], filepath: str | Path, storage_options: object
+    def _write_checkpoint(
+        self, checkpoint: dict[str, Any], storage_options: object, path: str | Path
     ) -> None:
-        """Writes a checkpoint in the saver. If that fails, the next worker takes over."""
         base: Strategy = super()
-
-        def write(path: str | Path) -> None:
-            base.save_checkpoint(checkpoint, path, storage_options)
-            # The model counts as saved when this function returns, so an asynchronous plugin must
-            # have finished by then. Its teardown waits for that.
-            if "Async" in type(base.checkpoint_io).__name__:
-                base.checkpoint_io.teardown()
-
-        self._session.core.merge().save(filepath, write, all_ranks=True)
+        base.save_checkpoint(checkpoint, path, storage_options)
+        # The model counts as saved when this function returns, so an asynchronous plugin must have
+        # finished by then. Its teardown waits for that.
+        if "Async" in type(base.checkpoint_io).__name__:
+            base.checkpoint_io.teardown()
 
     def remove_checkpoint(self, filepath: str | Path) -> None:
         if not self._is_at(FitStage.TRAINING) or self._fit.main_process.may_delete(str(filepath)):

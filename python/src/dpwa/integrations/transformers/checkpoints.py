@@ -154,6 +154,13 @@ def rotate(checkpoints: list[Path], limit: int, latest_step: int, best_name: str
         shutil.rmtree(path, ignore_errors=True)
 
 
+def move_up(checkpoint: Path) -> None:
+    """Replaces a folder with its entries."""
+    for entry in list(checkpoint.iterdir()):
+        entry.rename(checkpoint.parent / entry.name)
+    checkpoint.rmdir()
+
+
 def move_aside(checkpoints: list[Path], output_dir: Path) -> None:
     """Moves the checkpoints of an earlier run into a new folder within the output directory."""
     # The Trainer does not upload names that begin with an underscore.

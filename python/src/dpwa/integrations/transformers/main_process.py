@@ -14,6 +14,7 @@ from transformers import Trainer
 from ..._native import received
 from ..._native.engine import LOGGER
 from ..._patches.members import replaced
+from ..._process import identity
 from .. import standby
 from ..files import add_salt, salt_of, stamp_of
 from ..main_process import ABSENT_STAMP, MainProcessRole
@@ -78,6 +79,9 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
 
     def save_checkpoint(self, save: Callable[[], None]) -> None:
         """Calls the Trainer's ``save`` in the main process, but only once for the final model."""
+        if identity.is_acting_as_main():
+            save()  # a follower's copy; see _write_copy
+            return
         if self._has_final_checkpoint:
             return
         may_write = self.claim_checkpoint()
@@ -94,6 +98,8 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         with replaced(args, "save_total_limit", None):
             save()
         self.publish(os.path.join(args.output_dir, checkpoints.name_of(self._latest_step)))
+        if self._has_final_checkpoint:
+            self.mirror_final_checkpoints()
 
         still_has_role = self.update_role()
         if still_has_role and (args.save_total_limit or 0) > 0:
@@ -148,6 +154,31 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
             self._forget_best_checkpoint()
         if self._session.has_peers and self._trainer.args.save_total_limit == 1:
             self._cleanup.enter_context(self._keeping_only_best())
+
+    def mirror_final_checkpoints(self) -> list[str]:
+        if self._record.last not in self._record.final:
+            return []
+        path = os.path.join(self._trainer.args.output_dir, checkpoints.name_of(self._latest_step))
+        self._mirror(path, self._record.last, self._write_copy, may_be_deleted=True)
+        return [path]
+
+    def _write_copy(self, temporary: str) -> None:
+        """Writes a follower's copy of the last checkpoint, which the Trainer names by itself."""
+        self._lead("write a checkpoint", self._move_earlier_run)
+        trainer = self._trainer
+        changes = (
+            replaced(trainer.args, "output_dir", temporary),
+            replaced(trainer.args, "push_to_hub", False),
+            replaced(trainer.args, "save_total_limit", None),
+            replaced(trainer.state, "global_step", self._latest_step),
+            replaced(trainer.state, "best_global_step", None),  # or the best path would move there
+        )
+        with contextlib.ExitStack() as stack:
+            for change in changes:
+                stack.enter_context(change)
+            internals.save_checkpoint(trainer)
+        written = Path(temporary, checkpoints.name_of(self._latest_step))
+        self._lead("finish the last checkpoint", lambda: checkpoints.move_up(written))
 
     def clean_up(self) -> None:
         """Deletes the checkpoints that the Trainer would have deleted before ``on_train_end``."""

@@ -23,10 +23,11 @@ from ..._training import resumption
 from ..._worker.core import has_training_worker
 from ...data import length_of, workers_per_step
 from ...islands._group import current_island
+from .. import followers
 from ..counters import in_step
 from ..overrides import Function
 from . import events, internals
-from .checkpoints import RUN_STATE_FILE, choose_checkpoint, has_vanished
+from .checkpoints import RUN_STATE_FILE, TRAINER_STATE_FILE, choose_checkpoint, has_vanished
 from .progress import Passes
 from .worker import TrainerWorker
 
@@ -325,17 +326,34 @@ def save_model(worker: TrainerWorker, original: Function, *args: Any, **kwargs: 
         if training is not None and call.is_internal:
             worker.run.main_process.add_salt_to(call.output_dir)
 
+    # Within train(), an internal call is part of a checkpoint. After it, push_to_hub() makes one.
+    is_checkpoint = call.is_internal and worker.is_in_train
+    if has_run_ended and not is_checkpoint:
+        trainer = worker.trainer
+        folder = call.output_dir or trainer.args.output_dir
+        write = functools.partial(_write_model, original, call)
+        followers.mirror(training.core, folder, write, all_ranks=trainer.is_fsdp_enabled)
+
+
+def save_state(worker: TrainerWorker, original: Function) -> None:
+    original()
+    trainer = worker.trainer
+    if trainer.dpwa is not None:
+        path = Path(trainer.args.output_dir, TRAINER_STATE_FILE)
+        followers.mirror(trainer.dpwa.core, path, trainer.state.save_to_json)
+
+
+def _write_model(original: Function, call: internals.SaveModelCall, folder: str) -> object:
+    # Trick: an internal call does not push to the Hub, which must wait for the finished save.
+    return call._replace(output_dir=folder, is_internal=True).send_to(original)
+
 
 def _save_final_model(
     worker: TrainerWorker, original: Function, call: internals.SaveModelCall
 ) -> None:
     """Saves through the result of the merge, so that another worker takes over after a failure."""
-
-    def write(folder: str) -> object:
-        # Trick: an internal call does not push to the Hub, which must wait for the finished save.
-        return call._replace(output_dir=folder, is_internal=True).send_to(original)
-
     trainer = worker.trainer
+    write = functools.partial(_write_model, original, call)
     result = trainer.dpwa.core.merge()
     output_dir = call.output_dir or trainer.args.output_dir
     has_saved = result.save(output_dir, write, all_ranks=trainer.is_fsdp_enabled)
@@ -363,4 +381,5 @@ OVERRIDES: dict[str, Function] = {
     internals.SAVE_CHECKPOINT: save_checkpoint,
     internals.SAVE_OPTIMIZER_AND_SCHEDULER: save_optimizer_and_scheduler,
     "save_model": save_model,
+    "save_state": save_state,
 }
