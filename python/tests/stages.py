@@ -74,6 +74,10 @@ def with_lightning(folder):
         def training_step(self, batch):
             return self.net(**batch)["loss"]
 
+        def on_save_checkpoint(self, _):
+            if self.trainer.is_global_zero:
+                note("write")
+
         def configure_optimizers(self):
             return torch.optim.SGD(self.parameters(), 0.01)
 

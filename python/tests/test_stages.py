@@ -131,6 +131,12 @@ class OneProgram(Commands):
 
         self.assert_all_load_the_final_model("lightning", "first")
 
+    @needs("lightning")
+    def test_a_follower_of_lightning_leaves_the_checkpoints_in_a_shared_folder_alone(self):
+        self.assert_all_load_the_final_model("lightning", "../first")
+
+        self.assertEqual([], self.writes_of_first_stage("w2"))
+
 
 class SeveralPrograms(Commands):
     def run_script(self, script, *options):

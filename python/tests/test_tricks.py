@@ -68,6 +68,7 @@ class Trainer(unittest.TestCase):
         events = []
         worker = mock.Mock()
         worker.trainer.dpwa.core.merge.return_value.save = save
+        worker.trainer.dpwa.core.on_next_training = None
         worker.trainer.push_to_hub = lambda **_: events.append("pushed")
         methods.save_model(worker, save_model, "out")
         self.assertEqual(["written", "renamed", "pushed"], events)
