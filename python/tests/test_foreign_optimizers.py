@@ -25,7 +25,7 @@ def from_guide(name, **names):
     blocks = re.findall(r"```python\n(.*?)```", GUIDE.read_text("utf-8"), re.DOTALL)
     (block,) = (block for block in blocks if re.match(rf"(def|class) {name}\(", block))
     names.update(dpwa=dpwa, DataLoader=DataLoader, functional=functional)
-    names.update(functools=functools, warnings=warnings)
+    names.update(torch=torch, functools=functools, warnings=warnings)
     exec(block, names)
     return names[name]
 

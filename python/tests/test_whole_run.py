@@ -495,7 +495,7 @@ class Checks(InFolder):
         for loader, why in (
             (Warm(range(8)), "keeps an iterator"),
             (Bypassing(range(8)), "do not come from Dpwa's sampler"),
-            ([1], "not a DataLoader"),
+            ([1], "not a torch.utils.data.DataLoader"),
         ):
             with Warnings(), self.assertRaisesRegex(TypeError, why):
                 batches = dpwa.join(

@@ -119,12 +119,12 @@ class WithYolo(InFolder):
         options = ["--workers", str(workers), "--method", "sparse", "--no-pin"]
         return self.start(machine, *DPWA, "run", *options, "--", *command)
 
-    def start_relay(self):
+    def start_relay(self, keeps=True):
         """Returns a function that starts a command on a new machine of the run."""
         address = f"127.0.0.1:{free_ports(1)[0]}"
         self.finish(self.start("home", *DPWA, "token", "--workers", "2", address))
         token = next(word for word in self.log("home").split() if word.startswith("dpwa1-"))
-        self.start("relay", *DPWA, "relay", token, "--keep", "runs")
+        self.start("relay", *DPWA, "relay", token, *(["--keep", "runs"] if keeps else []))
         self.until(lambda: "listens" in self.log("relay"))
 
         def join(machine, command, **variables):
@@ -292,6 +292,39 @@ class Losses(WithYolo):
         self.assertEqual(sorted({*epochs_in(folder), 1, 2, 3, EPOCHS}), epochs_in(folder))
         self.assertEqual(1 / 2, fitness_of(folder / "weights/best.pt"))
 
+    def test_a_machine_that_resumes_with_its_old_token_keeps_its_checkpoint(self):
+        join = self.start_relay(keeps=False)
+        join("first", self.program(deaths={"first": 2})).wait(TIMEOUT)
+        last = self.run_folder("first") / "weights/last.pt"
+        join("first", self.program({"model": str(last), "resume": True}, deaths={"first": 2})).wait(
+            TIMEOUT
+        )
+        self.assertIn("Resuming training", self.log("first"))
+        self.assertEqual(1, torch.load(last, weights_only=False)["epoch"])
+
+    def test_a_command_that_has_failed_after_its_training_finds_its_folder_again(self):
+        join = self.start_relay()
+        program = self.program({"epochs": 3}, best_epoch=0, fails_once=True)
+        self.assertEqual(1, join("first", program).wait(TIMEOUT))
+        rows = rows_in(self.run_folder("first"))
+        self.finish(join("first", program))
+        self.assertEqual(rows, rows_in(self.run_folder("first")))
+        self.assertEqual(1 / 2, fitness_of(self.run_folder("first") / "weights/best.pt"))
+
+    def test_a_late_worker_unfreezes_and_averages_the_layers_that_its_peer_has_unfrozen(self):
+        join = self.start_relay()
+        pauses = {"first": [5, "second-epoch-7"]}
+        program = self.program({"freeze": 2, "save_period": 1}, unfreezes_at=1, pauses=pauses)
+        first = join("first", program)
+        self.until(lambda: self.has_signal("first-epoch-5"))
+        self.finish(join("second", program), first)
+        initial, *_ = self.values("backbone", "first")
+        model, average, is_trained = self.values("backbone", "second")[0]
+        self.assertTrue(is_trained)
+        self.assertNotEqual(initial[0], model)
+        self.assertEqual(model, average)
+        self.assertEqual({None}, set(self.values("saved_folder", "second")))
+
 
 class Stages(WithYolo):
     def test_a_machine_without_a_shared_disk_finds_the_weights_of_the_first_stage(self):
@@ -307,6 +340,12 @@ class Stages(WithYolo):
         frozen = [set(self.values("frozen", name)) for name in ("first", "second")]
         self.assertEqual(*frozen)
         self.assertEqual(1, len(frozen[0]))
+
+    def test_a_slow_follower_leaves_the_files_of_the_second_stage_in_a_reused_folder_alone(self):
+        script = dict(together=["w1", "w2"], trains_twice=True, slow_follower="w2")
+        self.finish(self.start_workers(self.program({"epochs": 2, "exist_ok": True}, **script)))
+        self.assertIn("freeze: 2", (self.run_folder("pc") / "args.yaml").read_text())
+        self.assertNotIn("this worker has written its own", self.log("pc"))
 
     def test_a_training_in_a_callback_is_left_alone(self):
         self.finish(self.start_workers(self.program(together=["w1", "w2"], has_probe=True)))
@@ -353,20 +392,20 @@ class Commands(WithYolo):
 @needs("ultralytics")
 class Parts(InFolder):
     def test_gpu_indices_give_way_only_to_the_one_gpu_of_the_worker(self):
-        from dpwa.integrations.ultralytics.arguments import use_assigned_gpu
+        from dpwa._patches.ultralytics import patch_devices
 
+        module = SimpleNamespace(select_device=lambda device: device)
+        patch_devices(module)
         for visible, device, expected in (
-            ("1", 0, None),
-            ("1", "cuda:0", None),
-            ("1", [0, 1], None),
+            ("1", 0, ""),
+            ("1", "cuda:0", ""),
+            ("1", [0, 1], ""),
             ("1", "cpu", "cpu"),
             ("0,1", 1, 1),
             ("", 1, 1),
         ):
-            args = SimpleNamespace(device=device)
             with mock.patch.dict(os.environ, CUDA_VISIBLE_DEVICES=visible):
-                use_assigned_gpu(args)
-            self.assertEqual(expected, args.device, (visible, device))
+                self.assertEqual(expected, module.select_device(device), (visible, device))
 
     def test_rows_of_a_peer_are_numbers_and_only_fill_gaps(self):
         from dpwa._native.received import MalformedError

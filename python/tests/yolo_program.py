@@ -35,6 +35,12 @@ class Script:
     trains_twice: bool = False
     #: Whether a callback trains another model after the first epoch.
     has_probe: bool = False
+    #: The worker that ends its first training only when the other has begun the second.
+    slow_follower: str = ""
+    #: Whether the program fails after its training, unless it has done so before.
+    fails_once: bool = False
+    #: The epoch at whose start a callback unfreezes all layers.
+    unfreezes_at: int | None = None
 
 
 def note(**facts):
@@ -72,6 +78,9 @@ class Trainer(DetectionTrainer):
         if script.small_gpu == NAME and self.batches == 3:
             raise torch.cuda.OutOfMemoryError
 
+        backbone = self.model.model[:2]
+        is_trained = all(weight.requires_grad for weight in backbone.parameters())
+        note(backbone=[checksum(backbone), checksum(self.ema.ema.model[:2]), is_trained])
         group = self.optimizer.param_groups[0]
         note(
             epoch=self.epoch,
@@ -87,6 +96,15 @@ class Trainer(DetectionTrainer):
     def optimizer_step(self):
         note(steps=[self.batches, self.accumulate])
         super().optimizer_step()
+
+    def save_model(self):
+        super().save_model()
+        note(saved_folder=torch.load(self.last, weights_only=False)["train_args"]["save_dir"])
+
+    def final_eval(self):
+        if script.slow_follower == NAME:
+            wait_for("w1-again-trains")
+        super().final_eval()
 
     def validate(self):
         if script.best_epoch is None:
@@ -113,16 +131,26 @@ def train_probe(trainer):
         note(probe_steps=probe.trainer.ema.updates)
 
 
+def unfreeze(trainer):
+    if trainer.epoch == script.unfreezes_at:
+        trainer.model.model[:2].requires_grad_()
+
+
 script = Script(**json.loads(sys.argv[1]))
 model = YOLO(script.arguments.pop("model"))
 for name in ("on_model_save", "on_fit_epoch_end", "on_train_end"):
     model.add_callback(name, note_event(name))
 for name in ("on_pretrain_routine_start", "on_fit_epoch_end"):
     model.add_callback(name, note_event(name, is_logger=True))
+model.add_callback("on_train_epoch_start", unfreeze)
 if script.has_probe:
     model.add_callback("on_train_epoch_end", train_probe)
 results = model.train(trainer=Trainer, **script.arguments)
 note(updates=model.trainer.ema.updates, folder=str(results.save_dir))
+
+if script.fails_once and not (NOTES / "failed").exists():
+    signal("failed")
+    raise RuntimeError("The export has failed.")
 
 if script.trains_twice:
     weights = results.save_dir / "weights"

@@ -26,6 +26,7 @@ _pending = {
     "lightning_fabric.fabric": lightning.patch_fabric,
     "lightning.pytorch.trainer.trainer": lightning.patch_trainer,
     "pytorch_lightning.trainer.trainer": lightning.patch_trainer,
+    "ultralytics.utils.torch_utils": ultralytics.patch_devices,
     "ultralytics.engine.trainer": ultralytics.patch_trainer,
 }
 

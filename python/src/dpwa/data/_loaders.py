@@ -104,7 +104,7 @@ def why_indivisible(loader: object) -> str | None:
     """Returns the reason why the sampler of a loader cannot be replaced, or ``None``."""
     inner = innermost(loader)
     if not isinstance(inner, DataLoader):
-        return "it is not a DataLoader"
+        return "it is not a torch.utils.data.DataLoader"
     # The iterator of persistent workers does no harm, because the copy creates a new one.
     harmless = (torch_internals.LOADER_ITERATOR, "dataset", "sampler")
     for name, value in vars(inner).items():

@@ -35,6 +35,7 @@ PATCHED = (
     "transformers.training_args",
     "lightning.fabric.fabric",
     "lightning_fabric.fabric",
+    "ultralytics.utils.torch_utils",
 )
 ADAPTERS = ("dpwa.adapters.pytorch", "dpwa.adapters.numpy")
 LAUNCHERS = ("accelerate", "accelerate.commands.launch", "conda")

@@ -1,9 +1,7 @@
-"""Checks YOLO's arguments for a run of several workers, and gives the worker its GPU."""
+"""Checks YOLO's arguments for a run of several workers."""
 
 from __future__ import annotations
 
-import os
-import re
 import sys
 from types import SimpleNamespace
 from typing import NoReturn
@@ -40,15 +38,3 @@ def require_supported(args: SimpleNamespace) -> None:
         )
     if identity.is_island():
         refuse(ONE_GPU_EACH)
-
-
-def use_assigned_gpu(args: SimpleNamespace) -> None:
-    """Replaces GPU indices such as ``device=0`` if ``dpwa run`` has given this worker one GPU.
-
-    YOLO writes them to ``CUDA_VISIBLE_DEVICES``, which would put all workers on the same GPU.
-    """
-    assigned = os.environ.get("CUDA_VISIBLE_DEVICES", "")
-    has_one_gpu = bool(assigned) and "," not in assigned
-    names_gpus = re.fullmatch(r"(cuda:?|[-\d,\[\]() '])+", str(args.device).lower())
-    if has_one_gpu and names_gpus:
-        args.device = None

@@ -94,6 +94,12 @@ def start_at(trainer: BaseTrainer, epoch: int) -> None:
     for _ in range(getattr(model.criterion, "updates", epoch), epoch):
         model.criterion.update()
 
+    # The run has no average of frozen layers, but a peer's callback may have unfrozen them.
+    with torch.no_grad():
+        for weight, average in zip(model.parameters(), trainer.ema.ema.parameters()):
+            if not weight.requires_grad:
+                average.copy_(weight)
+
     # A worker that joins at the very end validates without having trained on a batch.
     trainer.loss = torch.zeros((), device=trainer.device)
     trainer.loss_items = torch.zeros(len(trainer.loss_names), device=trainer.device)

@@ -15,14 +15,16 @@ import os
 import secrets
 import shutil
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import Callable, NamedTuple
 
 from ultralytics.cfg import get_save_dir
 from ultralytics.engine.trainer import BaseTrainer
 from ultralytics.utils import YAML
 
 from ..._native.engine import LOGGER
+from ..._patches.members import replaced
 from ..._process import machine
 from ...training import Training
 
@@ -32,6 +34,9 @@ RESULTS = "results.csv"
 BEST = "weights/best.pt"
 LAST = "weights/last.pt"
 
+# A sweep may train in one folder many times, and a follower is at most a few trainings behind.
+MAX_FINISHED = 100
+
 
 class Marker(NamedTuple):
     """Says which run a folder belongs to, and what it holds."""
@@ -39,8 +44,8 @@ class Marker(NamedTuple):
     run: str = ""
     #: The fitness of best.pt, or ``None`` if that has not been validated.
     best_fitness: float | None = None
-    #: Whether the training has ended, so that nothing is written here any more.
-    is_final: bool = False
+    #: The runs that have ended here. With ``exist_ok=True``, a later one may have begun since.
+    finished: Sequence[str] = ()
 
     @classmethod
     def read(cls, folder: Path) -> Marker:
@@ -76,7 +81,7 @@ class RunFolder:
         if starts_run:
             return
         if trainer.resume:
-            _copy_files(self._usual_path(), self._private, [RESULTS, BEST])
+            _copy_files(self._usual_path(), self._private, [RESULTS, BEST, LAST])
         trainer.args.save_dir = str(self._private)
 
     @property
@@ -96,7 +101,7 @@ class RunFolder:
         self._run = _id_of(training)
         if self._is_private:
             with machine.turn():
-                self._move_to(self._find(is_final=False) or get_save_dir(self._naming))
+                self._move_to(self._find_or_create())
         self.update_marker()
 
     def leave(self) -> None:
@@ -107,13 +112,13 @@ class RunFolder:
 
     def follow(self, training: Training) -> None:
         """Gives a worker that follows the saver a final run folder, unless its disk has that."""
+        self._run = _id_of(training)
         with machine.turn():
-            self._run = _id_of(training)
-            final = self._find(is_final=True)
-            if final:
-                self._point_to(final)
-                return
-            self._move_to(self._find(is_final=False) or get_save_dir(self._naming), replaces=True)
+            for folder in self._candidates():
+                if self._run in Marker.read(folder).finished:
+                    self._point_to(folder)
+                    return
+            self._move_to(self._find_or_create(), replaces_all=True)
             self.update_marker(is_final=True)
         LOGGER.warning(
             "The run folder is on another machine, so this worker has written its own, %s. Its "
@@ -123,32 +128,44 @@ class RunFolder:
             self._trainer.save_dir,
         )
 
-    def update_marker(self, is_final: bool = False) -> None:
-        """Call it whenever YOLO has saved."""
+    def save_checkpoints(self, save_model: Callable[[], object]) -> object:
+        """Calls YOLO's ``save_model``, whose checkpoints name the folder in which they resume."""
         if self._is_private:
-            return
+            with replaced(self._trainer.args, "save_dir", None):
+                return save_model()
+        has_saved = save_model()
+        self.update_marker()
+        return has_saved
+
+    def update_marker(self, is_final: bool = False) -> None:
+        folder = self._trainer.save_dir
         fitness = self._trainer.best_fitness
-        marker = Marker(self._run, None if fitness is None else float(fitness), is_final)
-        marker.write(self._trainer.save_dir)
+        finished = [*Marker.read(folder).finished]
+        if is_final:
+            finished.append(self._run)
+        best_fitness = None if fitness is None else float(fitness)
+        Marker(self._run, best_fitness, finished[-MAX_FINISHED:]).write(folder)
 
     def remove_private(self) -> None:
         self._temporary.cleanup()
 
-    def _find(self, is_final: bool) -> Path | None:
+    def _candidates(self) -> list[Path]:
         usual = self._usual_path()
-        for folder in sorted(usual.parent.glob(glob.escape(usual.name) + "*")):
-            marker = Marker.read(folder)
-            if marker.run == self._run and marker.is_final == is_final:
-                return folder
-        return None
+        return sorted(usual.parent.glob(glob.escape(usual.name) + "*"))
 
-    def _move_to(self, folder: Path, replaces: bool = False) -> None:
+    def _find_or_create(self) -> Path:
+        for folder in self._candidates():
+            if Marker.read(folder).run == self._run:
+                return folder
+        return get_save_dir(self._naming)
+
+    def _move_to(self, folder: Path, replaces_all: bool = False) -> None:
         """Copies the private files. In a folder of this run, it keeps the better best.pt."""
         trainer = self._trainer
         files = [path for path in self._private.rglob("*") if path.is_file()]
         names = {path.relative_to(self._private).as_posix() for path in files}
         marker = Marker.read(folder)
-        if replaces or marker.run != self._run:
+        if replaces_all or marker.run != self._run:
             # With exist_ok=True, these may be from another run.
             for name in {RESULTS, BEST, LAST} - names:
                 (folder / name).unlink(missing_ok=True)

@@ -36,6 +36,10 @@ class Results:
         temporary.write_text("".join(lines), encoding="utf-8")
         temporary.replace(file)
 
+    def has_row(self, file: Path, epoch: int) -> bool:
+        self._read(file)
+        return bool(self._header) and epoch in self._rows
+
     def _read(self, file: Path) -> None:
         if not file.exists():
             return

@@ -75,7 +75,6 @@ class YoloWorker:
         """Runs in the constructor. A resume replaces the arguments, so they are final only now."""
         original(*args, **kwargs)
         arguments.require_supported(self._trainer.args)
-        arguments.use_assigned_gpu(self._trainer.args)
         self._folder = RunFolder(self._trainer, starts_run=self._session.is_main)
 
     def train(self, original: Function) -> None:
@@ -122,7 +121,7 @@ class YoloWorker:
         if event == "on_pretrain_routine_end":
             self._hide_warmup()
         elif event == "on_train_start":
-            self._begin()
+            self._begin(original)
         elif event == "on_train_epoch_start":
             self._rejoin_if_rebuilt()
         elif event == "on_train_batch_start":
@@ -130,11 +129,16 @@ class YoloWorker:
         elif event == "on_fit_epoch_end" and not self._session.training.done:
             self._history.publish()
 
-    def _begin(self) -> None:
+    def _begin(self, run_callbacks: Function) -> None:
         trainer = self._trainer
         self._patience = trainer.stopper.patience
         self._join()
-        epochs.start_at(trainer, min(self._session.training.epoch, trainer.epochs - 1))
+        missed = range(trainer.start_epoch, min(self._session.training.epoch, trainer.epochs - 1))
+        epochs.start_at(trainer, max(trainer.start_epoch, missed.stop))
+        # A callback may change the training from a certain epoch on, such as by unfreezing layers.
+        for epoch in missed:
+            trainer.epoch = epoch
+            self._callbacks.run(run_callbacks, "on_train_epoch_start")
         self._update_role()
 
     def _join(self) -> None:
@@ -239,15 +243,17 @@ class YoloWorker:
     def save_metrics(self, original: Function, *args: Any, **kwargs: Any) -> None:
         if self._loader.skips_epoch:
             return
-        original(*args, **kwargs)
-        self._results.complete(self._trainer.csv, self._trainer.epoch + 1)
+        trainer = self._trainer
+        # A worker that has joined a finished run has no training loss for a row that may exist.
+        has_row = self._results.has_row(trainer.csv, trainer.epoch + 1)
+        if self._session.training.steps_taken or not has_row:
+            original(*args, **kwargs)
+        self._results.complete(trainer.csv, trainer.epoch + 1)
 
     def save_model(self, original: Function) -> object:
         if self._loader.skips_epoch:
             return None
-        has_saved = original()
-        self._folder.update_marker()
-        return has_saved
+        return self._folder.save_checkpoints(original)
 
     # The end.
 
