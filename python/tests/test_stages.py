@@ -151,6 +151,11 @@ class SeveralPrograms(Commands):
                 output = self.run_script(f"run 'train(); {end}'; run 'train()'")
                 self.assertEqual(retries, output.count(RETRY), output)
 
+    def test_a_failure_that_main_returns_to_sys_exit_is_retried(self):
+        output = self.run_script("run 'sys.exit([train(), 3][1])'; run 'train()'")
+
+        self.assertEqual(1, output.count(RETRY), output)
+
     def test_children_of_multiprocessing_succeed_too(self):
         child = "child = __import__('multiprocessing').Process(target=train)"
         output = self.run_script(f'run "{child}; child.start(); child.join()"; run "train()"')

@@ -36,7 +36,7 @@ def begin(name: str | None) -> None:
         AlreadySucceededError: If the program must call :func:`skip`.
         ConfigurationError: If another program of the command is running.
     """
-    global _process
+    global _process, _exit_code
     is_launched = "DPWA_HISTORY" in os.environ and name in (None, os.environ.get("DPWA_NAME"))
     if not is_launched or _process is not None:
         return
@@ -50,7 +50,7 @@ def begin(name: str | None) -> None:
         raise AlreadySucceededError
 
     _process = os.getpid()
-    _watch_exit_code()
+    _exit_code = None  # the program has caught any earlier exit
     if is_child:
         # It skips atexit. With a negative priority, this runs after its worker has closed.
         multiprocessing.util.Finalize(None, _report_exit, exitpriority=-1)
@@ -95,3 +95,8 @@ def _report_exit() -> None:
     code = error.code if isinstance(error, SystemExit) else error or _exit_code
     if code in (None, 0):
         report_success()
+
+
+# This cannot wait for begin(), because sys.exit(main()) looks up the function before it trains.
+if "DPWA_HISTORY" in os.environ:
+    _watch_exit_code()
