@@ -38,7 +38,7 @@ internal sealed record CommandHistory
     /// <summary>Whether the command has been restarted, and has yet to reach the <see cref="Latest"/> training.</summary>
     public bool IsCatchingUp { get; init; }
 
-    /// <summary>Whether a program of this start has begun to train, and none has succeeded since.</summary>
+    /// <summary>Whether a program of this start has begun a training, and none has since ended it and succeeded.</summary>
     public bool IsUnfinished { get; init; }
 
     /// <summary>The saver of the last program, if that has succeeded and the saver belongs to another launcher; otherwise, null.</summary>

@@ -29,7 +29,7 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
     private CommandHistory? _inherited;
 
     /// <summary>What the next program inherits if this one succeeds now; null before its first training and after its success.</summary>
-    private (byte Number, string? RemoteSaver)? _next;
+    private (byte Number, bool HasEnded, string? RemoteSaver)? _next;
 
     /// <summary>This process; null unless <c>dpwa run</c> has started it.</summary>
     public static LaunchedProgram? OfThisProcess { get; } = FromEnvironment();
@@ -41,7 +41,7 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
     /// <summary>The number of this program's first training.</summary>
     public byte FirstNumber { get; private set; } = 1;
 
-    /// <summary>Whether the previous program of the command has begun to train, and has not succeeded.</summary>
+    /// <summary>Whether the previous program of the command has failed, or has left its training without a final merge.</summary>
     public bool IsRetry { get; private set; }
 
     /// <summary>The latest training of the command before it was restarted; 0 if it was not, or has reached that again.</summary>
@@ -110,7 +110,7 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
     {
         lock (_gate)
         {
-            _next = (number, null);
+            _next = (number, HasEnded: false, RemoteSaver: null);
             Store(_history!.WithTraining(number));
         }
     }
@@ -123,7 +123,7 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
         lock (_gate)
         {
             if (_next is not null)
-                _next = (nextNumber, remoteSaver);
+                _next = (nextNumber, HasEnded: true, remoteSaver);
         }
     }
 
@@ -135,7 +135,7 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
             if (_next is not { } next)
                 return;
             _next = null;
-            Store(_history!.WithSuccess(next.Number, next.RemoteSaver));
+            Store(_history!.WithSuccess(next.Number, next.RemoteSaver) with { IsUnfinished = !next.HasEnded });
             _lock?.Dispose();
         }
     }

@@ -633,8 +633,9 @@ internal static partial class LogMessages
     [LoggerMessage(
         281,
         LogLevel.Warning,
-        "The previous program of this command has failed, so this one counts as its retry, and rejoins training {Number}. If it is meant "
-            + "to train another model, stop it, and let the command end at a failure, with && or 'set -e'.")]
+        "The previous program of this command has failed or has exited without a final merge, so this one counts as its retry, and rejoins "
+            + "training {Number}. If it is meant to train another model, stop it. End each program with the final merge, and let the "
+            + "command end at a failure, with && or 'set -e'.")]
     public static partial void RetriesTraining(this ILogger logger, int number);
 
     [LoggerMessage(

@@ -30,6 +30,22 @@ public sealed class LaunchedProgramTests : IDisposable
         Assert.Equal([1, 2, 2, 4], numbers);
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void The_program_after_one_that_exits_without_a_final_merge_is_a_retry(bool hasMerged)
+    {
+        Run("a", ends: hasMerged);
+        var next = new LaunchedProgram("w1", new StateStore(_folder.Location), $"{_start}");
+
+        next.Begin("b");
+        Assert.Equal(!hasMerged, next.IsRetry);
+
+        // This frees the lock.
+        next.BeginTraining(next.FirstNumber);
+        next.Succeed();
+    }
+
     [Fact]
     public void A_restart_skips_each_program_from_which_the_command_has_gone_on()
     {
