@@ -211,8 +211,13 @@ class OneRun(WithYolo):
         self.assertIn("Samples: 1,280 of 1,280 read", self.log("first"))
         for key in ("steps", "updates", "on_model_save"):
             self.assertEqual(self.values(key, "alone"), self.values(key), key)
-        for key in ("rate", "momentum"):
-            torch.testing.assert_close(self.values(key), self.values(key, "alone"))
+        pairs = zip(self.notes("images"), self.notes("images", "alone"))
+        for number, (batch, expected) in enumerate(pairs):
+            self.assertAlmostEqual(expected["momentum"], batch["momentum"])
+            # An epoch ends once less than a step of it is left.
+            is_in_last_step = number % 20 >= 17
+            if batch["epoch"] == expected["epoch"] or not is_in_last_step:
+                self.assertAlmostEqual(expected["rate"], batch["rate"], msg=number)
 
     def test_two_workers_leave_one_folder_and_only_one_logs_and_uploads(self):
         self.finish(self.start_workers(self.program(together=["w1", "w2"])))

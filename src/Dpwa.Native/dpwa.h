@@ -36,8 +36,8 @@ enum dpwa_kind {
   DPWA_PARAMETER = 1,
   DPWA_STATISTIC = 2, /* a running statistic, such as BatchNorm's mean */
   DPWA_FOREIGN = 3,   /* a tensor outside the model that the optimizer updates; used only to warn about master weights */
-  DPWA_BUFFER = 4,    /* treated as a statistic if its name is running_mean or running_var, or matches an include pattern
-                         that does not end with *; otherwise skipped and logged */
+  DPWA_BUFFER = 4,    /* treated as a statistic if its name is running_mean, running_var, moving_mean or moving_variance, or
+                         matches an include pattern that does not end with *; otherwise skipped and logged */
   DPWA_MOVING_AVERAGE = 5 /* a moving average of the weights (EMA). Sparse gossip and GoSGD do not send it during training,
                              but a late worker copies it, and the final merge averages it. */
 };

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from . import abi
 
 #: the endings of the names of the buffers that are averaged, as for DPWA_BUFFER in dpwa.h
-STATISTICS = ("running_mean", "running_var")
+STATISTICS = ("running_mean", "running_var", "moving_mean", "moving_variance")
 
 
 #: the flags in /proc/cpuinfo that the faster build for x86-64-v3 needs

@@ -92,9 +92,12 @@ class StepRates:
         """Makes further steps no-ops, which also undo any change to the running statistics."""
         self.is_frozen = True
         self.frozen_steps = 0
+        every = torch.nn.ModuleList(models)
+        # Keras keeps its statistics in frozen parameters.
+        tensors = [*every.named_buffers(), *every.named_parameters()]
         self._statistics = [
-            (buffer, buffer.clone())
-            for name, buffer in torch.nn.ModuleList(models).named_buffers()
+            (tensor, tensor.detach().clone())
+            for name, tensor in tensors
             if name.endswith(STATISTICS)
         ]
 

@@ -85,7 +85,9 @@ internal sealed record ModelTensor(string Name, TensorKind Kind, string Type, lo
 
     public IEnumerable<(long Length, long Stride)> Dimensions => Shape.Zip(Strides);
 
-    public static bool IsStatisticName(string name) => name[(name.LastIndexOf('.') + 1)..] is "running_mean" or "running_var";
+    /// <summary>Recognizes the names of PyTorch, and those of Keras, whose paths have slashes.</summary>
+    public static bool IsStatisticName(string name) =>
+        name[(name.LastIndexOfAny(['.', '/']) + 1)..] is "running_mean" or "running_var" or "moving_mean" or "moving_variance";
 
     /// <summary>Returns the description for the layout, before large tensors are split.</summary>
     public TensorInfo Describe(TensorRole role) => new(Name, [.. Shape], Element!.Value, role);
