@@ -7,8 +7,8 @@ import copy
 import math
 from typing import Any
 
-import torch
 from ultralytics.engine.trainer import BaseTrainer
+from ultralytics.nn.tasks import load_checkpoint
 from ultralytics.utils.torch_utils import unwrap_model
 
 from ..._frameworks import require_members
@@ -133,10 +133,11 @@ class YoloWorker:
         trainer = self._trainer
         self._patience = trainer.stopper.patience
         self._join()
-        missed = range(trainer.start_epoch, min(self._session.training.epoch, trainer.epochs - 1))
-        epochs.start_at(trainer, max(trainer.start_epoch, missed.stop))
+        own_epoch = trainer.start_epoch
+        run_epoch = min(self._session.training.epoch, trainer.epochs - 1)
+        epochs.start_at(trainer, max(own_epoch, run_epoch))
         # A callback may change the training from a certain epoch on, such as by unfreezing layers.
-        for epoch in missed:
+        for epoch in range(own_epoch, run_epoch):
             trainer.epoch = epoch
             self._callbacks.run(run_callbacks, "on_train_epoch_start")
         self._update_role()
@@ -300,6 +301,5 @@ class YoloWorker:
         """Makes best.pt the model that a relay keeps, because the program goes on with it too."""
         trainer = self._trainer
         if trainer.best.exists():
-            # YOLO has just unpickled this file for its evaluation.
-            best = torch.load(trainer.best, "cpu", weights_only=False)["model"]
+            best, _ = load_checkpoint(trainer.best)
             unwrap_model(trainer.model).load_state_dict(best.state_dict())
