@@ -135,15 +135,18 @@ class Unchanged(InFolder):
         self.assertIn("docs/guides/trainers.md", run.stdout)
         self.assertNotRegex(run.stdout, "STEP 30|Traceback")
 
+    @needs()
     def test_a_program_that_updates_its_weights_by_hand_is_stopped_within_its_first_steps(self):
         self.assert_stopped_early("torch.nn.Parameter", "loss.backward(); w.data -= 0.01 * w.grad")
 
     @markers.slow
+    @needs()
     def test_a_program_that_trains_plain_tensors_with_autograd_grad_is_stopped(self):
         update = "w.data -= 0.01 * torch.autograd.grad(loss, w)[0]"
         self.assert_stopped_early("torch.Tensor.requires_grad_", update)
 
     @markers.slow
+    @needs()
     def test_a_program_that_only_computes_gradients_is_not_stopped(self):
         program = """if True:
             import torch

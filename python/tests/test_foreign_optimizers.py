@@ -216,6 +216,15 @@ class Alone(unittest.TestCase):
             rates.append(factors.learning_rate)
         self.assertEqual([0.875, 0.75, 0.625, 0, 1], rates)
 
+    def test_an_epoch_after_the_finish_has_one_step_without_effect(self):
+        loader = self.join(Descent(), algorithm="sgd")
+        loader.finish()
+        rates = []
+        for _ in loader:
+            with loader.training.step() as factors:
+                rates.append(factors.learning_rate)
+        self.assertEqual([0], rates)
+
     def test_the_loader_can_pass_for_a_dataloader(self):
         loader = self.join(Descent(), algorithm="sgd")
         view = loader.as_dataloader()

@@ -255,7 +255,7 @@ class OneRun(WithYolo):
 
     def test_a_worker_that_runs_out_of_memory_rejoins_with_half_the_batch(self):
         pauses = {"w1": [EPOCHS - 1, f"w2-epoch-{EPOCHS - 1}"]}
-        program = self.program(together=["w1", "w2"], small_gpu="w2", pauses=pauses)
+        program = self.program(together=["w1", "w2"], small_gpus=["w2"], pauses=pauses)
         self.finish(self.start_workers(program))
         self.assert_all_read(at_most=1.4)
         sizes = [len(batch) for batch in self.values("images", "w2")]
@@ -279,6 +279,22 @@ class Losses(WithYolo):
         self.assertEqual(1 / 8, fitness_of(folder / "weights/last.pt"))
         self.assertEqual(1, len(self.values("logger_on_pretrain_routine_start", "w2")))
         self.assertIn(f"save_dir: {folder}", (folder / "args.yaml").read_text())
+
+    def test_the_folder_is_found_after_all_workers_have_run_out_of_memory(self):
+        both = ["w1", "w2"]
+        script = dict(together=both, small_gpus=both, deaths={"w1": 2})
+        self.start_workers(self.program(**script, pauses={"w2": [1, "w1-epoch-2"]})).wait(TIMEOUT)
+        self.assertEqual([str(self.run_folder("pc"))], self.values("folder", "w2"))
+
+    def test_a_late_worker_that_runs_out_of_memory_does_not_get_the_mosaic_back(self):
+        join = self.start_relay()
+        pauses = {"first": [6, "second-epoch-7"]}
+        program = self.program({"close_mosaic": 4}, small_gpus=["second"], pauses=pauses)
+        first = join("first", program)
+        self.until(lambda: self.has_signal("first-epoch-6"))
+        self.finish(join("second", program), first)
+        self.assertIn(4, map(len, self.values("images", "second")))
+        self.assertEqual({False}, set(self.values("has_mosaic", "second")))
 
     def test_a_resume_continues_the_samples_the_recipe_and_the_folder(self):
         alone = self.start("alone", *self.program())
@@ -411,6 +427,61 @@ class Parts(InFolder):
         ):
             with mock.patch.dict(os.environ, CUDA_VISIBLE_DEVICES=visible):
                 self.assertEqual(expected, module.select_device(device), (visible, device))
+
+    def folder_of(self, starts_run, run="run"):
+        """Returns a worker that has only the parts that a ``RunFolder`` uses."""
+        from ultralytics.cfg import get_save_dir
+
+        from dpwa.integrations.ultralytics.folder import RunFolder
+
+        args = SimpleNamespace(project=self.folder, name="train", task="detect", exist_ok=False)
+        validator = mock.Mock()
+        trainer = SimpleNamespace(args=args, resume=False, best_fitness=None, validator=validator)
+        folder = RunFolder(trainer, starts_run)
+        self.addCleanup(folder.remove_private)
+        folder._point_to(get_save_dir(args))
+        trainer.wdir.mkdir(parents=True)
+        (trainer.save_dir / "args.yaml").write_text("{}")
+        training = mock.Mock()
+        training.core.engine.read_main_state.return_value = run.encode()
+
+        def save_model(fitness):
+            if fitness == trainer.best_fitness:
+                torch.save(fitness, trainer.best)
+
+        def end_epoch(fitness):
+            trainer.best_fitness = max(fitness, trainer.best_fitness or 0)
+            folder.save_checkpoints(lambda: save_model(fitness))
+
+        return SimpleNamespace(enter=lambda: folder.enter(training), end_epoch=end_epoch)
+
+    def test_a_main_process_that_returns_keeps_the_better_best_of_its_stand_in(self):
+        first, second = self.folder_of(starts_run=True), self.folder_of(starts_run=False)
+        first.enter()
+        first.end_epoch(0.5)
+        second.enter()
+        second.end_epoch(0.7)
+        first.end_epoch(0.6)
+        self.assertEqual(0.7, torch.load(self.folder / "train/weights/best.pt"))
+
+    def test_a_successor_replaces_a_partial_best(self):
+        first, second = self.folder_of(starts_run=True), self.folder_of(starts_run=False)
+        first.enter()
+        first.end_epoch(0.5)
+        second.end_epoch(0.4)
+        os.truncate(self.folder / "train/weights/best.pt", 100)
+        second.enter()
+        self.assertEqual(0.4, torch.load(self.folder / "train/weights/best.pt"))
+
+    def test_a_peer_cannot_lead_a_worker_into_the_folder_of_another_run(self):
+        first = self.folder_of(starts_run=True)
+        first.enter()
+        first.end_epoch(0.5)
+        other = self.folder_of(starts_run=False, run="../train")
+        other.enter()
+        other.end_epoch(0.9)
+        self.assertEqual(0.5, torch.load(self.folder / "train/weights/best.pt"))
+        self.assertEqual(0.9, torch.load(self.folder / "train2/weights/best.pt"))
 
     def test_rows_of_a_peer_are_numbers_and_only_fill_gaps(self):
         from dpwa._native.received import MalformedError

@@ -30,8 +30,8 @@ class Script:
     deaths: dict = field(default_factory=dict)
     #: The epoch with the best fitness, which then replaces the real one.
     best_epoch: int | None = None
-    #: The worker that runs out of memory in its third batch.
-    small_gpu: str = ""
+    #: The workers that run out of memory in their third batch.
+    small_gpus: list = field(default_factory=list)
     trains_twice: bool = False
     #: Whether a callback trains another model after the first epoch.
     has_probe: bool = False
@@ -75,7 +75,7 @@ class Trainer(DetectionTrainer):
         epoch, awaited = script.pauses.get(NAME, (self.epochs, ""))
         if self.epoch >= epoch:
             wait_for(awaited)
-        if script.small_gpu == NAME and self.batches == 3:
+        if NAME in script.small_gpus and self.batches == 3:
             raise torch.cuda.OutOfMemoryError
 
         backbone = self.model.model[:2]

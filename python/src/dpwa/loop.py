@@ -14,6 +14,7 @@ from torch.utils.data import DataLoader
 
 from . import launch
 from ._native.engine import LOGGER, tell
+from ._patches.members import replaced
 from ._process import common_seed, identity
 from ._process.options import with_environment
 from ._training.batch_counts import BatchCounts
@@ -345,7 +346,8 @@ class Loader:
             rates = StepRates(core.recipe.optimizers, is_scaled=False)
             rates.freeze(core.recipe.models)
             try:
-                yield rates
+                with replaced(core, "rates", rates):  # for the steps that the script marks
+                    yield rates
             finally:
                 rates.remove()
             return

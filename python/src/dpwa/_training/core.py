@@ -295,8 +295,6 @@ class TrainingCore:
                 "training.step() is only for optimizers that are not PyTorch's. Call "
                 "optimizer.step() without it, because Dpwa sees and scales that by itself."
             )
-        if self.stage is Stage.RELEASED:  # as a removed hook, it no longer has any effect
-            return contextlib.nullcontext(StepFactors(learning_rate=1, weight_decay=1, adam=None))
         return self.rates.marked_step(optimizer)
 
     def _before_step(self, optimizer: torch.optim.Optimizer) -> None:

@@ -104,6 +104,9 @@ class StepRates:
     @contextlib.contextmanager
     def marked_step(self, optimizer: ForeignOptimizer) -> Iterator[StepFactors]:
         """Does around a block what the hooks do around the step of one of PyTorch's optimizers."""
+        if not self._hooks:
+            yield StepFactors(learning_rate=1, weight_decay=1, adam=None)
+            return
         self._before(optimizer)
         self._apply(optimizer)
         (group,) = optimizer.param_groups
@@ -116,8 +119,8 @@ class StepRates:
     def remove(self) -> None:
         """Restores the script's settings, and removes the hooks from the optimizers."""
         self._restore()
-        for hooks in self._hooks:
-            hooks.remove()
+        while self._hooks:
+            self._hooks.pop().remove()
 
     def _before_step(
         self, optimizer: Optimizer, args: tuple[Any, ...], kwargs: dict[str, Any]

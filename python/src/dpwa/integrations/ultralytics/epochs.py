@@ -80,12 +80,17 @@ class EpochLoader:
         return self._is_behind and not is_last
 
 
+def close_mosaic_if_past(trainer: BaseTrainer, epoch: int) -> None:
+    """YOLO's loop ends the mosaic only in one certain epoch, which a new dataset has missed."""
+    if 0 <= trainer.epochs - trainer.args.close_mosaic < epoch:
+        internals.close_mosaic(trainer)
+
+
 def start_at(trainer: BaseTrainer, epoch: int) -> None:
     """Gives a trainer, before its loop, the state in which one process starts an epoch."""
     trainer.start_epoch = epoch
     trainer.scheduler.last_epoch = epoch - 1
-    if 0 <= trainer.epochs - trainer.args.close_mosaic < epoch:
-        internals.close_mosaic(trainer)
+    close_mosaic_if_past(trainer, epoch)
 
     # The loss of an end-to-end model shifts from one head to the other in each epoch.
     model = unwrap_model(trainer.model)

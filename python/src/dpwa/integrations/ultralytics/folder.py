@@ -8,13 +8,14 @@ with a random ID, which the workers gossip. No name or path comes from a peer.
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import glob
 import json
-import os
+import logging
 import secrets
-import shutil
 import tempfile
+import zipfile
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Callable, NamedTuple
@@ -23,10 +24,11 @@ from ultralytics.cfg import get_save_dir
 from ultralytics.engine.trainer import BaseTrainer
 from ultralytics.utils import YAML
 
-from ..._native.engine import LOGGER
+from ..._native.engine import LOGGER, tell
 from ..._patches.members import replaced
 from ..._process import machine
 from ...training import Training
+from . import atomic
 
 MARKER = ".dpwa.json"
 ARGUMENTS = "args.yaml"
@@ -56,9 +58,7 @@ class Marker(NamedTuple):
             return cls()
 
     def write(self, folder: Path) -> None:
-        temporary = folder / f".{os.getpid()}{MARKER}"
-        temporary.write_text(json.dumps(self._asdict()), encoding="utf-8")
-        temporary.replace(folder / MARKER)
+        atomic.write_text(folder / MARKER, json.dumps(self._asdict()))
 
 
 class RunFolder:
@@ -72,6 +72,11 @@ class RunFolder:
 
     def __init__(self, trainer: BaseTrainer, starts_run: bool) -> None:
         self._trainer = trainer
+        # A checkpoint from a private folder names none, and continues in the one where it is now.
+        if trainer.resume and not getattr(trainer.args, "save_dir", None):
+            weights = Path(trainer.args.resume).absolute().parent
+            if weights.name == "weights":
+                trainer.args.save_dir = str(weights.parent)
         #: The arguments by which YOLO names a folder. It overwrites them with its choice.
         self._naming = copy.copy(trainer.args)
         self._temporary = tempfile.TemporaryDirectory(prefix="dpwa-yolo-")
@@ -81,8 +86,13 @@ class RunFolder:
         if starts_run:
             return
         if trainer.resume:
-            _copy_files(self._usual_path(), self._private, [RESULTS, BEST, LAST])
+            atomic.copy_files(self._usual_path(), self._private, [RESULTS, BEST, LAST])
         trainer.args.save_dir = str(self._private)
+        tell(
+            logging.INFO,
+            "The main process writes YOLO's run folder. This worker's folder is only temporary, "
+            "unless it gets that role.",
+        )
 
     @property
     def _is_private(self) -> bool:
@@ -96,23 +106,30 @@ class RunFolder:
 
     def enter(self, training: Training) -> None:
         """Continues in the run folder, because this worker is the main process."""
-        if self._run and not self._is_private:
-            return
-        self._run = _id_of(training)
+        self._agree_on_id(training)
         if self._is_private:
             with machine.turn():
                 self._move_to(self._find_or_create())
-        self.update_marker()
+        else:
+            self.update_marker()
+
+    def _agree_on_id(self, training: Training) -> None:
+        """The first main process chooses the ID, and publishes it again if all have rejoined."""
+        engine = training.core.engine
+        published = engine.read_main_state().decode(errors="replace")
+        self._run = published or self._run or secrets.token_hex(16)
+        if not published and not training.done:
+            engine.publish_main_state(training.progress, self._run.encode())
 
     def leave(self) -> None:
         """Continues in the private folder, because another worker is the main process."""
         if not self._is_private:
-            _copy_files(self._trainer.save_dir, self._private, [ARGUMENTS, RESULTS, BEST])
+            atomic.copy_files(self._trainer.save_dir, self._private, [ARGUMENTS, RESULTS, BEST])
             self._point_to(self._private)
 
     def follow(self, training: Training) -> None:
         """Gives a worker that follows the saver a final run folder, unless its disk has that."""
-        self._run = _id_of(training)
+        self._agree_on_id(training)
         with machine.turn():
             for folder in self._candidates():
                 if self._run in Marker.read(folder).finished:
@@ -130,14 +147,33 @@ class RunFolder:
 
     def save_checkpoints(self, save_model: Callable[[], object]) -> object:
         """Calls YOLO's ``save_model``, whose checkpoints name the folder in which they resume."""
+        trainer = self._trainer
         if self._is_private:
-            with replaced(self._trainer.args, "save_dir", None):
+            with replaced(trainer.args, "save_dir", None):
                 return save_model()
-        has_saved = save_model()
+
+        self._defer_to_better_best()
+        with contextlib.ExitStack() as stack:
+            weights = stack.enter_context(atomic.writing_to(trainer.wdir))
+            stack.enter_context(replaced(trainer, "wdir", weights))
+            stack.enter_context(replaced(trainer, "best", weights / trainer.best.name))
+            stack.enter_context(replaced(trainer, "last", weights / trainer.last.name))
+            has_saved = save_model()
         self.update_marker()
         return has_saved
 
+    def _defer_to_better_best(self) -> None:
+        """Keeps a best.pt that another worker has written while it stood in for this one."""
+        trainer = self._trainer
+        marker = Marker.read(trainer.save_dir)
+        if marker.run == self._run and (marker.best_fitness or 0) > (trainer.best_fitness or 0):
+            trainer.best_fitness = marker.best_fitness
+
     def update_marker(self, is_final: bool = False) -> None:
+        self._defer_to_better_best()
+        self._write_marker(is_final)
+
+    def _write_marker(self, is_final: bool = False) -> None:
         folder = self._trainer.save_dir
         fitness = self._trainer.best_fitness
         finished = [*Marker.read(folder).finished]
@@ -162,8 +198,7 @@ class RunFolder:
     def _move_to(self, folder: Path, replaces_all: bool = False) -> None:
         """Copies the private files. In a folder of this run, it keeps the better best.pt."""
         trainer = self._trainer
-        files = [path for path in self._private.rglob("*") if path.is_file()]
-        names = {path.relative_to(self._private).as_posix() for path in files}
+        names = atomic.names_in(self._private)
         marker = Marker.read(folder)
         if replaces_all or marker.run != self._run:
             # With exist_ok=True, these may be from another run.
@@ -171,17 +206,19 @@ class RunFolder:
                 (folder / name).unlink(missing_ok=True)
         else:
             existing = {name for name in names if (folder / name).exists()}
-            if (trainer.best_fitness or 0) > (marker.best_fitness or 0):
+            # YOLO rewrites best.pt in place at the end, so a lost saver may have left a part.
+            is_intact = zipfile.is_zipfile(folder / BEST)
+            if not is_intact or (trainer.best_fitness or 0) > (marker.best_fitness or 0):
                 existing.discard(BEST)
             else:
                 trainer.best_fitness = marker.best_fitness
             names -= existing - {LAST}
 
-        _copy_files(self._private, folder, sorted(names))
+        atomic.copy_files(self._private, folder, sorted(names))
         self._point_to(folder)
         arguments = YAML.load(self._private / ARGUMENTS)
         YAML.save(folder / ARGUMENTS, {**arguments, "name": folder.name, "save_dir": str(folder)})
-        self.update_marker()
+        self._write_marker()
 
     def _point_to(self, folder: Path) -> None:
         trainer = self._trainer
@@ -195,24 +232,3 @@ class RunFolder:
             args.name = folder.name
         trainer.validator.save_dir = folder
         trainer.validator.metrics.save_dir = folder  # train() returns this object
-
-
-def _id_of(training: Training) -> str:
-    """Returns the ID of the run. The first main process chooses it."""
-    engine = training.core.engine
-    run = engine.read_main_state() or secrets.token_hex(16).encode()
-    if not training.done:
-        engine.publish_main_state(training.progress, run)
-    return run.decode(errors="replace")
-
-
-def _copy_files(source: Path, target: Path, names: list[str]) -> None:
-    """Copies those files that exist. A reader never sees a partial one."""
-    for name in names:
-        if not (source / name).exists():
-            continue
-        copied = target / name
-        copied.parent.mkdir(parents=True, exist_ok=True)
-        temporary = copied.with_name(f".{os.getpid()}.{copied.name}")
-        shutil.copyfile(source / name, temporary)
-        temporary.replace(copied)

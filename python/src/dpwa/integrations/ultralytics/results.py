@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import os
 from pathlib import Path
 
 from ..._native import received
 from ..history import HistoryPart
+from . import atomic
 
 
 class Results:
@@ -32,9 +32,7 @@ class Results:
             if epoch <= last_epoch and len(row) == len(self._header)
         }
         lines = [",".join(row) + "\n" for row in (self._header, *self._rows.values())]
-        temporary = file.with_name(f".{os.getpid()}.{file.name}")
-        temporary.write_text("".join(lines), encoding="utf-8")
-        temporary.replace(file)
+        atomic.write_text(file, "".join(lines))
 
     def has_row(self, file: Path, epoch: int) -> bool:
         self._read(file)

@@ -42,6 +42,7 @@ class YoloWorker:
     _steps: Steps
     _history: History
     _patience: float
+    _first_epoch: int
 
     def __init__(self, trainer: BaseTrainer) -> None:
         require_members(trainer)
@@ -111,6 +112,7 @@ class YoloWorker:
     def run_callbacks(self, original: Function, event: str) -> None:
         self._hidden_warmup.close()
         if event == "on_train_epoch_end":
+            self._trainer.start_epoch = self._first_epoch
             self._steps.end_epoch()
             self._update_role()
         if event in RESULT_EVENTS and self._loader.skips_epoch:
@@ -123,7 +125,7 @@ class YoloWorker:
         elif event == "on_train_start":
             self._begin(original)
         elif event == "on_train_epoch_start":
-            self._rejoin_if_rebuilt()
+            self._begin_epoch()
         elif event == "on_train_batch_start":
             self._steps.begin_batch()
         elif event == "on_fit_epoch_end" and not self._session.training.done:
@@ -132,17 +134,18 @@ class YoloWorker:
     def _begin(self, run_callbacks: Function) -> None:
         trainer = self._trainer
         self._patience = trainer.stopper.patience
-        self._join()
-        own_epoch = trainer.start_epoch
+        resumed_epoch = trainer.start_epoch
+        self._join(resumed_epoch)
         run_epoch = min(self._session.training.epoch, trainer.epochs - 1)
-        epochs.start_at(trainer, max(own_epoch, run_epoch))
+        self._first_epoch = max(resumed_epoch, run_epoch)
+        epochs.start_at(trainer, self._first_epoch)
         # A callback may change the training from a certain epoch on, such as by unfreezing layers.
-        for epoch in range(own_epoch, run_epoch):
+        for epoch in range(resumed_epoch, run_epoch):
             trainer.epoch = epoch
             self._callbacks.run(run_callbacks, "on_train_epoch_start")
         self._update_role()
 
-    def _join(self) -> None:
+    def _join(self, resumed_epoch: int = 0) -> None:
         trainer = self._trainer
         session = self._session
         whole = epochs.plain_loader(trainer.train_loader)
@@ -167,7 +170,7 @@ class YoloWorker:
             trainer.optimizer,
             trainer.epochs * epoch_steps,
             feed,
-            steps_done=trainer.start_epoch * epoch_steps,
+            steps_done=resumed_epoch * epoch_steps,
             ema=trainer.ema.ema,
             # A later stage may freeze layers of a best.pt, of which each machine has its own.
             include_frozen=True,
@@ -195,6 +198,15 @@ class YoloWorker:
 
     # The training.
 
+    def _begin_epoch(self) -> None:
+        """Lets YOLO retry with half the batch if it runs out of memory in this epoch.
+
+        Trick: it does so only in its ``start_epoch``, of which a worker may have had a single
+        batch. So during each epoch, that is the current one.
+        """
+        self._rejoin_if_rebuilt()
+        self._trainer.start_epoch = self._trainer.epoch
+
     def _rejoin_if_rebuilt(self) -> None:
         """Continues with a new optimizer or loader, as after YOLO has run out of memory."""
         trainer = self._trainer
@@ -209,6 +221,8 @@ class YoloWorker:
         self._patches.close()
         trainer.optimizer.param_groups[0][KEY] = state
         self._join()
+        epochs.close_mosaic_if_past(trainer, trainer.epoch)
+        self._update_role()
 
     def optimizer_step(self, original: Function) -> None:
         self._steps.end_batch(original)
