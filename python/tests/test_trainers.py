@@ -17,6 +17,7 @@ pytestmark = markers.trainers
 SAMPLES = 640
 EPOCHS = 3
 RATE = 0.02
+KERAS_RATE = 0.002
 
 
 def data():
@@ -40,9 +41,11 @@ def with_keras(me, stops):
     dpwa.init()
     import keras
 
-    layers = [keras.Input([4]), keras.layers.BatchNormalization(), keras.layers.Dense(1)]
-    model = keras.Sequential(layers)
-    model.compile(keras.optimizers.AdamW(RATE), "mse")
+    # Without a hidden layer, the loss after so few steps would depend on the signs of four weights.
+    keras.utils.set_random_seed(0)
+    hidden = [keras.layers.BatchNormalization(), keras.layers.Dense(256, "relu")]
+    model = keras.Sequential([keras.Input([4]), *hidden, keras.layers.Dense(1)])
+    model.compile(keras.optimizers.AdamW(KERAS_RATE), "mse")
     train_step = model.train_step
     rates = []
 
@@ -132,7 +135,8 @@ class Examples(InFolder):
             self.assertEqual(("stopped", "w1"), (summary.outcome, summary.stopped_by))
 
     def test_keras_shares_the_samples_and_follows_the_schedule(self):
-        self.check_training(with_keras, RATE)
+        self.check_training(with_keras, KERAS_RATE)
+        self.assertNotIn("not averaged", (self.folder / "output0").read_text())
         self.assertTrue((self.folder / "model.weights.h5").exists())
 
     def test_fastai_shares_the_samples_and_follows_the_schedule(self):

@@ -31,11 +31,11 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
 
     /// <summary>
     /// Returns the path to write to first. It ends with the whole name, because libraries choose the format by its suffixes. An existing
-    /// folder may be a mount point, so the path is inside it.
+    /// folder may be a mount point, so the path is inside it. <c>torch.save</c> refuses a name whose only dot is its first character.
     /// </summary>
     public string TemporaryFor(string path) => Directory.Exists(path)
         ? Path.Combine(FullPath(path), $".saving-{_unique}-{worker}")
-        : Path.Combine(FolderOf(path), $".saving-{_unique}-{worker}-{NameOf(path)}");
+        : Path.Combine(FolderOf(path), $".saving.{_unique}-{worker}-{NameOf(path)}");
 
     /// <summary>Moves a model to a path, whatever that holds.</summary>
     public static void Replace(string path, string written)

@@ -44,6 +44,7 @@ public class ResultFileTests
         File.WriteAllText(temporary, "own");
 
         Assert.EndsWith(name, temporary, StringComparison.Ordinal);
+        Assert.NotEmpty(Path.GetFileNameWithoutExtension(temporary));
         Assert.Equal(folder[beside], file.Claim(folder[name], temporary, new FinalId(Nonce: 1, 1.0, Workers: 1, IsComplete: true)));
     }
 }
