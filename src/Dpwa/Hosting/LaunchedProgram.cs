@@ -28,7 +28,7 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
     /// <summary>The history that the previous program has left, until the user has been told what follows from it.</summary>
     private CommandHistory? _inherited;
 
-    /// <summary>What the next program inherits if this one succeeds now; null before its first training and after its success.</summary>
+    /// <summary>The state to pass to the next program on success; null before the first training and after the success.</summary>
     private (byte Number, bool HasEnded, string? RemoteSaver)? _next;
 
     /// <summary>This process; null unless <c>dpwa run</c> has started it.</summary>

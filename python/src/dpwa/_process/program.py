@@ -63,11 +63,16 @@ def skip() -> NoReturn:
     engine.LOGGER.warning(
         "This program has succeeded before its command was restarted, so it exits without training."
     )
+    prepare_abrupt_exit()
+    os._exit(0)
+
+
+def prepare_abrupt_exit() -> None:
+    """Flushes the output and ends the child processes, because ``os._exit`` does neither."""
     sys.stdout.flush()
     sys.stderr.flush()
     for child in multiprocessing.active_children():
         child.terminate()
-    os._exit(0)
 
 
 def report_success() -> None:

@@ -9,7 +9,7 @@ then do what the user would otherwise have written:
 - The ``Trainer`` of Lightning gets a ``DpwaStrategy``.
 - The trainer of Ultralytics YOLO gets its overrides.
 
-A Trainer that is created while another one is executing is left alone; see ``nesting``.
+Dpwa does not patch a Trainer that the program creates inside another one; see ``nesting``.
 
 The framework is only partly imported at that time, so the wrappers import the integrations later.
 """

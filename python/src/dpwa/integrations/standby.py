@@ -15,10 +15,8 @@ The engine's ``Saving`` class decides which. This module handles the process: si
 from __future__ import annotations
 
 import contextlib
-import multiprocessing
 import os
 import signal
-import sys
 import weakref
 from collections.abc import Iterator
 from typing import NoReturn
@@ -153,10 +151,7 @@ def exit_now(training: TrainingCore, code: int) -> NoReturn:
         training.close()
         if code == 0:
             program.report_success()
-        sys.stdout.flush()
-        sys.stderr.flush()
-        for child in multiprocessing.active_children():
-            child.terminate()
+        program.prepare_abrupt_exit()
         at_exit.close()
     finally:
         os._exit(code)

@@ -184,12 +184,13 @@ class StepRates:
         if kind == self.kind:
             rate_factor *= scale.learning_rate
             scales_decay = kind != abi.SGD
+        scales_betas = self._scales_betas(kind)
 
         for group in optimizer.param_groups:
             self._scale_rate(group, rate_factor)
             if scales_decay and has_decoupled_decay(optimizer, group):
                 self._scale_decay(optimizer, group, scale.weight_decay / size_factor)
-            if self._scales_betas(kind) and "betas" in group:
+            if scales_betas and "betas" in group:
                 self._scale_betas(group)
 
     def _scales_betas(self, kind: int) -> bool:

@@ -259,11 +259,11 @@ class YoloWorker:
         if self._loader.skips_epoch:
             return
         trainer = self._trainer
+        epoch = trainer.epoch + 1
         # A worker that has joined a finished run has no training loss for a row that may exist.
-        has_row = self._results.has_row(trainer.csv, trainer.epoch + 1)
-        if self._session.training.steps_taken or not has_row:
+        if self._session.training.steps_taken or not self._results.has_row(trainer.csv, epoch):
             original(*args, **kwargs)
-        self._results.complete(trainer.csv, trainer.epoch + 1)
+        self._results.complete(trainer.csv, epoch)
 
     def save_model(self, original: Function) -> object:
         if self._loader.skips_epoch:
