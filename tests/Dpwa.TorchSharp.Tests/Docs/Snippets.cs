@@ -49,18 +49,6 @@ internal static class Snippets
         using var training = DpwaTraining.Join(net, optimizer, loader, epochs: 10, options: options);
     }
 
-    private static RunMetrics TorchSharpLog(DpwaTraining training, RunMetrics logged)
-    {
-        if (training.Every(100) is { } step)
-        {
-            if (training.IsMain)
-                Console.WriteLine($"step {step}: loss {training.Metrics.LossSince(logged):F4}");
-            logged = training.Metrics;
-        }
-
-        return logged;
-    }
-
     private static void TorchSharpSchedule()
     {
         var options = new DpwaTrainingOptions { Schedule = progress => Math.Min(progress / 0.05, 1 - progress) };
@@ -84,28 +72,6 @@ internal static class Snippets
                 TorchCheckpoint.Save("checkpoint.safetensors", training);
         }
         training.Finish().Save("model.dat", path => net.save(path));
-    }
-
-    private static void TorchSharpGan(
-        nn.Module generator, nn.Module critic, Adam generatorOptimizer, Adam criticOptimizer, IterableDataLoader loader,
-        Action<IList<Tensor>> CriticBackward, Func<IList<Tensor>, Tensor> GeneratorBackward)
-    {
-        using var training = DpwaTraining.Join([generator, critic], [generatorOptimizer, criticOptimizer], loader, epochs: 10);
-        foreach (int epoch in training.Epochs)
-        {
-            foreach (var batch in training.Loader)
-            {
-                CriticBackward(batch);
-                training.Step(criticOptimizer);             // only this optimizer
-                training.Step(GeneratorBackward(batch));    // the remaining one, and the exchange
-            }
-        }
-    }
-
-    private static async Task TorchSharpToken(string token, nn.Module net, OptimizerHelper optimizer, IterableDataLoader loader)
-    {
-        await using var run = await DpwaRendezvous.JoinAsync(token, configure: settings => settings with { Run = "wide" });
-        using var training = DpwaTraining.Join(net, optimizer, loader, epochs: 10, options: new() { Worker = run.Worker });
     }
 
     private static void SpotPull(nn.Module net)
@@ -174,19 +140,6 @@ internal static class Snippets
         using ILoggerFactory loggers = LoggerFactory.Create(b => b.AddJsonConsole());
         WorkerInfo worker = WorkerInfo.Find(options => options with { LoggerFactory = loggers });
         using var dpwa = new DpwaTorchAdapter(net, worker);
-    }
-
-    private static async Task Checkpoint()
-    {
-        float[] x = new float[1_000];
-        WorkerInfo worker = WorkerInfo.Find();
-        await using var connection = new DpwaConnection(worker);
-        string checkpoint = $"w{worker.Rank + 1}.safetensors";  // w1, w2, ...: one file per worker
-        if (File.Exists(checkpoint))
-            DpwaCheckpoint.Load(checkpoint, connection, x);     // before the first UpdateSend
-        connection.Bootstrap(x);                                // copies a peer's model if it is far ahead
-        // Train here. Save between UpdateWait and the next UpdateSend:
-        DpwaCheckpoint.Save(checkpoint, connection, x);
     }
 
     private static void TorchSharpFilter()
