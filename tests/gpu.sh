@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the Python package on this machine's GPUs. After python -m dpwa.selftest, it tests the adapter, nine training setups, resuming in
+# Tests the Python package on this machine's GPUs. After dpwa selftest, it tests the adapter, nine training setups, resuming in
 # the installed frameworks, islands (with two or more GPUs) and the cost of staging. Prints a Markdown report that you can paste into an
 # issue. Fails if a check fails or there is no GPU.
 #

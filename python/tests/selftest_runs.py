@@ -1,4 +1,4 @@
-"""Runs ``python -m dpwa.selftest`` as a user does.
+"""Runs ``dpwa selftest`` as a user does.
 
 That takes minutes, so pytest collects this file only by name, as in tests/wheel.sh.
 """
@@ -86,7 +86,7 @@ class AsUser(unittest.TestCase):
             **ANOTHER_RUN,
         )
         process = subprocess.Popen(
-            [sys.executable, "-m", "dpwa.selftest"],
+            [sys.executable, "-m", "dpwa", "selftest"],
             cwd=self.home,
             env=variables,
             text=True,

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.CommandLine.Parsing;
 using Dpwa.Cli.Run;
 using Dpwa.Configuration;
 using Dpwa.Configuration.Launchers;
@@ -69,6 +70,11 @@ internal static class CommonOptions
     public static IReadOnlyList<string> GetList(this ParseResult arguments, Option<string[]> option) =>
         string.Join(',', arguments.GetValue(option) ?? [])
             .Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
+
+    public static bool IsFlag(this Option option) => option is Option<bool> || option.Arity.MaximumNumberOfValues == 0;
+
+    /// <summary>Returns the name or the alias with which the user has passed an option.</summary>
+    public static string TypedName(this OptionResult result) => result.IdentifierToken?.Value ?? result.Option.Name;
 
     public static Option<T> AtLeast<T>(this Option<T> option, double least) =>
         option.Check(value => value >= least, $"must be at least {least}");

@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.CommandLine.Help;
 using System.CommandLine.Invocation;
 using Dpwa.Cli.Commands;
+using Dpwa.Cli.Output;
 
 namespace Dpwa.Cli;
 
@@ -9,12 +10,12 @@ namespace Dpwa.Cli;
 internal static class DpwaCommandLine
 {
     // A RootCommand would have the name of this program's file instead of what users type.
-    public static Command Create(IReadOnlyList<string> arguments) => new(
+    public static Command Create() => new(
         "dpwa", "Launch and monitor distributed training with gossip averaging.")
     {
         new HelpOption { Recursive = true, Action = new HelpWithExamples() },
         new VersionOption(),
-        new RunCommand(arguments),
+        new RunCommand(),
         new TokenCommand(),
         new RelayCommand(),
         new RunsCommand(),
@@ -25,28 +26,36 @@ internal static class DpwaCommandLine
         new DashboardCommand(),
         new InitCommand(),
         new CheckCommand(),
+        new SelfTestCommand(),
     };
 
     private sealed class HelpWithExamples : SynchronousCommandLineAction
     {
         private static readonly string[] General =
-            ["dpwa run --workers 2 -- python train.py", "dpwa run --workers 2 -- dotnet out/MyTraining.dll", "dpwa top"];
+            ["dpwa run --workers 2 train.py", "dpwa run --workers 2 out/MyTraining.dll", "dpwa top"];
 
         public override int Invoke(ParseResult parseResult)
         {
             TextWriter output = parseResult.InvocationConfiguration.Output;
-            using var help = new StringWriter();
-            parseResult.InvocationConfiguration.Output = help;
-            int result = new HelpAction().Invoke(parseResult);
+            var command = parseResult.CommandResult.Command as DpwaCommand;
+            if (command is RunCommand)
+                GroupedHelp.Write(output, command, RunCommand.Usage, command.Groups);
+            else
+                output.Write(StandardHelp(parseResult));
 
-            // The generated usage line would put the options after the command, where they belong to the user's program.
-            output.Write(help.GetStringBuilder().Replace("run <COMMAND>... [options]", "run [options] -- <COMMAND>...")
-                .Replace("[<TOKEN> [<FILE>]]", "[<TOKEN>] <FILE>"));
             output.WriteLine("Examples:");
-            foreach (string example in (parseResult.CommandResult.Command as DpwaCommand)?.Examples ?? General)
+            foreach (string example in command?.Examples ?? General)
                 output.WriteLine($"  {example}");
             output.WriteLine();
-            return result;
+            return ExitCode.Ok;
+        }
+
+        private static string StandardHelp(ParseResult parseResult)
+        {
+            using var help = new StringWriter();
+            parseResult.InvocationConfiguration.Output = help;
+            new HelpAction().Invoke(parseResult);
+            return help.ToString().Replace("[<TOKEN> [<FILE>]]", "[<TOKEN>] <FILE>", StringComparison.Ordinal);
         }
     }
 }

@@ -4,6 +4,7 @@ using System.Reflection;
 using System.Runtime.InteropServices;
 using System.Text;
 using System.Text.RegularExpressions;
+using Dpwa.Cli.Commands;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
 
@@ -22,6 +23,23 @@ internal static partial class Program
             AppDomain.CurrentDomain.ProcessExit += (_, _) => Console.OutputEncoding = earlier;
         }
 
+        try
+        {
+            return await ParseAndRunAsync(args);
+        }
+        catch (Exception e) when (e is LaunchException or DpwaException
+            or IOException or UnauthorizedAccessException)
+        {
+            Screen.PrintErrors(TokenArgument.Redact(e.Message));
+            return ExitCode.Usage;
+        }
+    }
+
+    private static async Task<int> ParseAndRunAsync(string[] args)
+    {
+        Command dpwa = DpwaCommandLine.Create();
+        if (args is ["run", .. var words]) args = dpwa.Subcommands.OfType<RunCommand>().Single().Prepare(words);
+
         // Usually an unset variable of a shell. No option of this command has an empty value; the worker's own arguments may.
         if (args.TakeWhile(argument => argument != "--").Contains(""))
         {
@@ -30,7 +48,7 @@ internal static partial class Program
         }
 
         // Do not read arguments that start with '@' from files.
-        ParseResult parsed = DpwaCommandLine.Create(args).Parse(args, new ParserConfiguration { ResponseFileTokenReplacer = null });
+        ParseResult parsed = dpwa.Parse(args, new ParserConfiguration { ResponseFileTokenReplacer = null });
         if (parsed.Action is ParseErrorAction)
         {
             var command = parsed.CommandResult.Command as DpwaCommand;
@@ -43,17 +61,7 @@ internal static partial class Program
             return ExitCode.Usage;
         }
 
-        try
-        {
-            return await parsed
-                .InvokeAsync(new() { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null });
-        }
-        catch (Exception e) when (e is LaunchException or DpwaException
-            or IOException or UnauthorizedAccessException)
-        {
-            Screen.PrintErrors(TokenArgument.Redact(e.Message));
-            return ExitCode.Usage;
-        }
+        return await parsed.InvokeAsync(new() { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null });
     }
 
     /// <summary>Runs the command for <c>Dpwa.Shim</c>, and ends the process. It is not part of <c>dpwa.h</c>.</summary>

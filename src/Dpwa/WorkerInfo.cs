@@ -128,7 +128,7 @@ public sealed class WorkerInfo
             _ => throw ErrorList.Fatal(
                 new(file, 0, 0),
                 $"the file lists {WorkerNames.AllWorkers(options).Count} workers, but the rank of this one is not set; start them with "
-                    + $"'dpwa run -- COMMAND', or {LaunchEnvironment.ToTrainAlone}"),
+                    + $"'dpwa run PROGRAM', or {LaunchEnvironment.ToTrainAlone}"),
         };
     }
 

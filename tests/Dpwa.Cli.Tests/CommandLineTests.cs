@@ -6,7 +6,7 @@ namespace Dpwa.Cli.Tests;
 /// <summary>The help of all commands, and what they say about mistakes.</summary>
 public sealed class CommandLineTests : CommandTest
 {
-    public static TheoryData<string> Commands => ["", .. DpwaCommandLine.Create([]).Subcommands.Select(command => command.Name)];
+    public static TheoryData<string> Commands => ["", .. DpwaCommandLine.Create().Subcommands.Select(command => command.Name)];
 
     [Theory]
     [MemberData(nameof(Commands))]
@@ -35,13 +35,11 @@ public sealed class CommandLineTests : CommandTest
     [InlineData("--timeout must", "check", "--timeout", "NaN")]
     [InlineData("--interval must", "top", "--interval", "0.01")]
     [InlineData("--rounds must", "top", "--rounds", "-1")]
-    [InlineData("", "run")]
-    [InlineData("", "run", "sh")]
-    [InlineData("", "run", "--worker", "2", "--", "sh")]
+    [InlineData("The program is missing", "run")]
     [InlineData("There is no dpwa.yaml in this directory", "run", "--", "sh")]
     [InlineData("Cannot find the program 'no-such-program'", "run", "--config", "two.yaml", "--", "no-such-program")]
     [InlineData("chmod +x", "run", "--config", "two.yaml", "--", "./two.yaml")]
-    [InlineData("2 workers on this machine, but --workers is 3", "run", "--config", "two.yaml", "--workers", "3", "--", "true")]
+    [InlineData("2 workers on this machine, but you asked for 3", "run", "--config", "two.yaml", "--workers", "3", "--", "true")]
     [InlineData("20000", "run", "--workers", "20000", "--", "sh")]
     [InlineData("--grace must", "run", "--workers", "1", "--grace", "5e6", "--", "sh")]
     [InlineData("--names and --workers", "run", "--names", "w1", "--workers", "2", "--", "true")]

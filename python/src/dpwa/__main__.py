@@ -9,6 +9,8 @@ from ._native import PROGRAM
 
 def main() -> None:
     """Runs the command with the arguments of this process, and exits with its exit code."""
+    # The command runs scripts with this interpreter, also if its environment is not activated.
+    os.environ["DPWA_PYTHON"] = sys.executable
     start = _run_as_child if os.name == "nt" else _replace_process
     try:
         start([PROGRAM, *sys.argv[1:]])

@@ -66,7 +66,7 @@ internal sealed class InitCommand : DpwaCommand
 
         return $$"""
             # Dpwa configuration. All workers read the same file.
-            # Validate it with 'dpwa check', and start the workers with 'dpwa run -- COMMAND'.
+            # Validate it with 'dpwa check', and start the workers with 'dpwa run PROGRAM'.
 
             # The workers, in rank order, and the addresses at which their peers reach them.
             # For several machines, set each worker's host, copy this file to every machine, and start
@@ -95,9 +95,9 @@ internal sealed class InitCommand : DpwaCommand
     private static string[] StepsToStart(string config)
     {
         const string build = "Build the program:        dotnet build -c Release -o out";
-        string run = $"Start the workers:        dpwa run{config} --";
+        string run = $"Start the workers:        dpwa run{config}";
         return Directory.GetFiles(".", "*.csproj", new EnumerationOptions { IgnoreInaccessible = true }) is [string project]
-            ? [build, $"{run} dotnet out/{Path.GetFileNameWithoutExtension(project)}.dll"]
-            : [$"{run} python train.py"];
+            ? [build, $"{run} out/{Path.GetFileNameWithoutExtension(project)}.dll"]
+            : [$"{run} train.py"];
     }
 }

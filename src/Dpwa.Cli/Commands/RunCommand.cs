@@ -1,7 +1,11 @@
+using System.Collections;
 using System.CommandLine;
+using System.CommandLine.Help;
+using System.CommandLine.Parsing;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
+using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Configuration;
 using Dpwa.Configuration.Launchers;
@@ -18,47 +22,48 @@ namespace Dpwa.Cli.Commands;
 /// </remarks>
 internal sealed class RunCommand : DpwaCommand
 {
+    public const string Usage = "dpwa run [options] PROGRAM [ARGS...]";
+
     private const string OnFailure = "on-failure";
     private static readonly TimeSpan FirstRestartDelay = TimeSpan.FromSeconds(1);
 
-    private readonly IReadOnlyList<string> _commandLine;
-    private readonly Argument<string[]> _command = new("COMMAND")
+    private readonly Argument<string[]> _command = new("PROGRAM")
     {
-        Description = "Training program and its arguments, after '--'. The placeholders {name}, {rank} and {config} are replaced for "
-            + "each worker, which also gets the environment variables DPWA_NAME, DPWA_RANK, DPWA_WORLD_SIZE and DPWA_CONFIG.",
-        Arity = ArgumentArity.OneOrMore,
+        Description = "PROGRAM is a Python script, a .NET assembly (.dll) or any command. All that follows it is passed to it, with "
+            + "{name}, {rank} and {config} replaced for each worker.",
+        Arity = ArgumentArity.ZeroOrMore,
     };
     private readonly Option<string?> _config = new("--config", "-c")
     {
-        Description = "Configuration file. [default: dpwa.yaml if it exists; otherwise generated from --workers]",
+        Description = "Configuration file. [default: dpwa.yaml if it exists]",
         HelpName = "FILE",
     };
     private readonly Option<int?> _workers = Value<int?>(
-        "--workers", "N",
-        "Number of workers to start. With --invite, the maximum across all machines. [default: all local workers in the configuration]")
+        "--workers", "N", "Number of workers. With --invite, the maximum on all machines. [default: this machine's in the configuration]")
         .AtLeast(1);
     private readonly Option<string[]> _names = Value<string[]>(
-        "--names", "w1,w2", "Start only these workers, regardless of their hosts. With --join, take these ranks instead of any free ones.");
+        "--names", "w1,w2", "Start only these workers, regardless of their hosts. With --join, take these ranks.");
     private readonly Option<int?> _gpus = Value<int?>(
-        "--gpus-per-worker", "N",
-        "Number of GPUs to reserve for each worker, such as one per torchrun rank. [default: 1, shared if there are too few]").AtLeast(1);
+        "--gpus-per-worker", "N", "GPUs to reserve for each worker, such as one per torchrun rank. [default: 1, shared if necessary]")
+        .AtLeast(1);
     private readonly Option<string?> _method = Value<string?>(
-        "--method", "NAME", $"Averaging method: {string.Join(", ", GossipMethods.Names)}. Overrides the configuration. [default: auto]")
+        "--method", "NAME", $"Averaging method: {string.Join(", ", GossipMethods.Names)}. [default: the configuration's, or auto]")
         .AcceptOnlyFromAmong([.. GossipMethods.Names]);
     private readonly Option<double?> _maxUpload = Value<double?>(
         "--max-upload", "MBIT", "Upload limit of each worker, in Mbit/s, not counting shared memory. [default: no limit]")
         .AtLeast(0.001).AtMost(1e6);
     private readonly Option<double?> _lrFactor = Value<double?>(
-        "--lr-factor", "X", "Factor for the learning rate. [default: depends on the workers, unless DPWA_SCALE_LR=0]")
+        "--lr-factor", "X", "Factor for the learning rate. [default: depends on the workers]")
         .AtLeast(0.01).AtMost(100);
     private readonly Option<bool> _anyway =
         Flag("--continue-anyway", "Take part in the run even if its settings, frozen weights or data differ, or it is suspended.");
+    private readonly TorchrunOptions _torchrun = new();
     private readonly JoinOptions _joining;
-    private readonly Option<bool> _detach = Flag("--detach", "Run in the background. Use 'dpwa stop' to end the run.");
+    private readonly Option<bool> _detach = Flag("--detach", "Run in the background. End the run with 'dpwa stop'.");
     private readonly Option<bool> _background = new("--background") { Hidden = true };
     private readonly Option<string> _logs = Logs();
     private readonly Option<string> _restart =
-        Value("--restart", "never|on-failure", "Restart policy for failed workers. The delay doubles from 1 s up to 30 s.", "never")
+        Value("--restart", "POLICY", "'on-failure' restarts a failed worker, after 1 to 30 s.", "never")
         .AcceptOnlyFromAmong("never", OnFailure);
     private readonly Option<double?> _grace = Value<double?>(
         "--grace", "SECONDS",
@@ -67,25 +72,31 @@ internal sealed class RunCommand : DpwaCommand
     private readonly Option<bool> _noStagger = Flag("--no-stagger", "Do not let the first worker prepare the data before the others.");
     private readonly Option<bool> _json = JsonOption("Print one JSON object per line.");
 
-    public RunCommand(IReadOnlyList<string> commandLine)
+    private RunArguments _typed = new(Options: [], Command: [], HasDashes: false);
+
+    public RunCommand()
         : base(
             "run",
             "Launch and supervise the workers on this machine.",
-            "dpwa run --workers 2 -- python train.py",
-            "dpwa run --workers 4 --restart on-failure -- dotnet out/MyTraining.dll",
-            "dpwa run --join $TOKEN -- trl sft --config sft.yaml",
-            "dpwa run --invite --workers 3 -- python train.py",
-            "dpwa run --workers 2 --gpus-per-worker 4 -- torchrun --standalone --nproc-per-node 4 train.py",
-            "dpwa run --config cluster.yaml --detach -- ./train")
+            "dpwa run --workers 2 train.py --epochs 3",
+            "dpwa run --workers 4 --restart on-failure out/MyTraining.dll",
+            "dpwa run --nproc-per-node gpu -m package.train",
+            "dpwa run --invite --workers 3 train.py",
+            "dpwa run --join $TOKEN trl sft --config sft.yaml",
+            "dpwa run --config cluster.yaml --detach ./train")
     {
-        _commandLine = commandLine;
-        _joining = new(_workers, _names);
-        _command.Validators.Add(RequireDashes);
+        _joining = new(_workers, _names, _torchrun);
+        _command.Validators.Add(RejectMisplacedToken);
         Add(_command);
-        AddOptions([_config, _workers, _names, _gpus, _method, _lrFactor, _maxUpload, _anyway, .. _joining.All]);
-        AddOptions([_detach, _background, _logs, _restart, _grace, _noPin, _noStagger, _json]);
+        AddGroup("Workers", _workers, _torchrun.PerMachine, _gpus, _config, _names, _torchrun.Module);
+        AddGroup("Training", _method, _lrFactor, _maxUpload, _anyway);
+        AddGroup("Several machines", _joining.All);
+        AddGroup("Processes", _detach, _restart, _grace, _noPin, _noStagger);
+        AddGroup("Output", _logs, _json);
+        AddOptions([_background, .. _torchrun.Hidden]);
         Validators.Add(result =>
         {
+            if (_typed.Command is []) result.AddError("The program is missing, as in 'dpwa run --workers 2 train.py'.");
             if (_joining.Problem(result) is { } problem) result.AddError(problem);
             if (result.GetResult(_names) is not { Implicit: false } names) return;
             if (result.GetResult(_workers) is { Implicit: false }) result.AddError("--names and --workers cannot be combined.");
@@ -94,21 +105,32 @@ internal sealed class RunCommand : DpwaCommand
         });
     }
 
+    /// <summary>Takes the words after <c>dpwa run</c>, and returns the arguments for the parser; see <see cref="RunArguments"/>.</summary>
+    /// <exception cref="LaunchException">An option before the program is unknown.</exception>
+    public string[] Prepare(string[] words)
+    {
+        _typed = RunArguments.Split(words, [.. Options, new HelpOption()]);
+        return [Name, .. _typed.Options, RunArguments.Dashes, .. _typed.Command];
+    }
+
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
         if (arguments.GetValue(_detach) && !arguments.GetValue(_background))
         {
-            string[] again = ["run", "--background", .. _commandLine.SkipWhile(argument => argument != "run").Skip(1)];
-            return await BackgroundRun.StartAsync(again);
+            string[] dashes = _typed.HasDashes ? [RunArguments.Dashes] : [];
+            return await BackgroundRun.StartAsync([Name, _background.Name, .. _typed.Options, .. dashes, .. _typed.Command]);
         }
 
-        JoinRequest? joining = _joining.Request(arguments, arguments.GetValue(_method));
-        RunRequest request = Request(arguments, isJoining: joining is not null);
+        var gpus = GpuList.Own();
+        int? perMachine = _torchrun.CountWorkers(arguments, gpus);
+        JoinRequest? joining = _joining.Request(arguments, arguments.GetValue(_method), perMachine);
+        RunRequest request = Request(arguments, gpus, perMachine, isJoining: joining is not null);
         SupervisorOptions options = Supervision(arguments, request);
         using var directory = RunDirectory.Claim(RunDirectory.OfTask(arguments.GetRequiredValue(_logs)), options.Grace, request.Names);
         using PublishedConfig? published =
             request.Launched is { } launched ? PublishedConfig.TryWrite(launched.RunFile, launched.Options) : null;
         Action<LaunchEvent> show = options.NewOutput();
+        WarnOfUnknownVariables(request, show);
         if (joining is null) return await new RunSupervisor(request, options, directory, joined: null, show).RunAsync(ct);
 
         joining = joining with { Command = request.Command, Logs = directory.Record.Logs! };
@@ -127,6 +149,7 @@ internal sealed class RunCommand : DpwaCommand
         if (!joining.Invites) return null;
         return new Invitation(joining.Token, request.Command, request.GpusPerWorker, request.Overrides.Method, request.Overrides.LrFactor)
         {
+            PrefersExecutable = request.PrefersExecutable,
             SettingsFile = SettingsFileOf(request),
             Variables = [.. EnvironmentOptions.Current.Assignments],
         };
@@ -143,7 +166,7 @@ internal sealed class RunCommand : DpwaCommand
         JoinRequest joining, RunRequest request, RunDirectory directory, Action<LaunchEvent> show)
     {
         // Validate first, so that a typo does not use up a rank.
-        RunPlan.FindProgram(request.Command[0]);
+        WorkerCommand.Resolve(request.Command, request.PrefersExecutable);
         request.Gpus.Check(joining.Local ?? 1, request.GpusPerWorker, request.Command);
         string? file = SettingsFileOf(request);
         DpwaOptions settings = request.Overrides.ApplyTo(file is null ? new() : ConfigurationReader.Load(file, workers: []));
@@ -168,19 +191,23 @@ internal sealed class RunCommand : DpwaCommand
         }
     }
 
-    // Without the dashes, a misspelled option of this tool would be taken for the command, and options of the command
-    // for options of this tool.
-    private void RequireDashes(System.CommandLine.Parsing.ArgumentResult result)
+    private static void WarnOfUnknownVariables(RunRequest request, Action<LaunchEvent> show)
     {
-        int wordsBeforeDashes = result.Tokens.Count - _commandLine.SkipWhile(argument => argument != "--").Skip(1).Count();
-        if (wordsBeforeDashes <= 0) return;
-        string first = result.Tokens[0].Value;
-        if (first.Contains(JoinToken.Prefix, StringComparison.Ordinal))
+        // A scheduler starts this command once for each worker.
+        if (request.Launched is { LocalRank: > 0 }) return;
+        IDictionary environment = Environment.GetEnvironmentVariables();
+        if (!KnownVariables.FindUnknown(environment).Any()) return;
+
+        DpwaOptions? settings = request.Launched?.Options;
+        if (SettingsFileOf(request) is { } file) settings ??= ConfigurationReader.Load(file, workers: [], prefersFile: true);
+        foreach (string warning in KnownVariables.Warnings(environment, settings?.ClusterKey))
+            show(Notice.Warning("unknownVariable", warning));
+    }
+
+    private static void RejectMisplacedToken(ArgumentResult result)
+    {
+        if (result.Tokens is [var program, ..] && program.Value.Contains(JoinToken.Prefix, StringComparison.Ordinal))
             result.AddError("The token must come directly after --join.");
-        else if (first.StartsWith('-'))
-            result.AddError($"Unknown option '{first}'.");
-        else
-            result.AddError($"Put '--' before the command: dpwa run -- {first} …");
     }
 
     private SupervisorOptions Supervision(ParseResult arguments, RunRequest request)
@@ -209,26 +236,29 @@ internal sealed class RunCommand : DpwaCommand
         }
     }
 
-    private RunRequest Request(ParseResult arguments, bool isJoining)
+    private RunRequest Request(ParseResult arguments, GpuList gpus, int? perMachine, bool isJoining)
     {
         string? config = arguments.GetValue(_config);
         int? workers = null;
         IReadOnlyList<string> names = [];
         WorkerInfo? launched = null;
+        bool isStandalone = _torchrun.Standalone(arguments.CommandResult) is not null;
         if (!isJoining)
         {
-            workers = arguments.GetValue(_workers);
+            workers = arguments.GetValue(_workers) ?? perMachine;
             names = arguments.GetList(_names);
 
             // Workers that the user selects take precedence over the rank that a scheduler has assigned.
-            if (workers is null && names.Count == 0) launched = FindLaunched(config);
+            if (workers is null && names.Count == 0 && !isStandalone) launched = FindLaunched(config);
         }
 
-        string[] command = arguments.GetRequiredValue(_command);
+        string[] command = arguments.GetValue(_torchrun.Module) ? [Interpreters.ModuleFlag, .. _typed.Command] : _typed.Command;
         return new RunRequest(
             command, config, launched, workers, names, Pin: !arguments.GetValue(_noPin), JsonLogs: arguments.GetValue(_json))
         {
-            Gpus = GpuList.Own(),
+            Gpus = gpus,
+            PrefersExecutable = _typed.HasDashes || _torchrun.AvoidsPython(arguments),
+            IsStandalone = isStandalone,
             Overrides = new SettingOverrides(
                 arguments.GetValue(_method), arguments.GetValue(_maxUpload), arguments.GetValue(_lrFactor), arguments.GetValue(_anyway)),
             GpusPerWorker = arguments.GetValue(_gpus),

@@ -23,6 +23,9 @@ internal sealed record Invitation(
     /// <summary>The options in this machine's environment. The command omits them, because each shell has its own syntax.</summary>
     public IReadOnlyList<(string Name, string Value)> Variables { get; init; } = [];
 
+    /// <inheritdoc cref="Run.RunRequest.PrefersExecutable"/>
+    public bool PrefersExecutable { get; init; }
+
     public string Text
     {
         get
@@ -31,7 +34,8 @@ internal sealed record Invitation(
             if (GpusPerWorker is not null) text += $" --gpus-per-worker {GpusPerWorker}";
             if (LrFactor is not null) text += FormattableString.Invariant($" --lr-factor {LrFactor}");
             if (Method is not null) text += $" --method {Method}";
-            return $"{text} -- {Format(Command)}";
+            if (PrefersExecutable) text += " --";
+            return $"{text} {Format(Command)}";
         }
     }
 

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
 using System.Net;
+using Dpwa.Cli.Run;
 using Dpwa.Configuration;
 using Dpwa.Ranks;
 using Dpwa.Ranks.Client;
@@ -17,49 +18,50 @@ namespace Dpwa.Cli.Join;
 /// </remarks>
 /// <param name="workers">The option for the number of workers.</param>
 /// <param name="names">The option for the workers to start.</param>
-internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
+/// <param name="torchrun">The options that also torchrun has.</param>
+internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names, TorchrunOptions torchrun)
 {
     private readonly Option<bool> _invite =
-        Flag("--invite", "Start a multi-machine run, and print a token that other machines use to join. Requires --workers.");
+        Flag("--invite", "Start a run, and print the command with which other machines join it. Requires --workers.");
     private readonly Option<string?> _join = new("--join")
     {
-        Description = $"Join a run. Takes a token or a file that contains it; without a value, reads {TokenArgument.Variable}.",
+        Description = $"Join the run of a token, or of a file that contains one. [default: {TokenArgument.Variable}]",
         HelpName = "TOKEN",
         Arity = ArgumentArity.ZeroOrOne,
     };
-    private readonly Option<string?> _run = RunName("Name of the run to start or continue, if several share the token (with --join).");
-    private readonly Option<int?> _local =
-        Value<int?>("--local", "N", "Number of workers on this machine (with --invite or --join). [default: 1]").AtLeast(1);
-    private readonly Option<HostAndPort?> _address = Address(
-        "--address", "Address at which other machines can reach this one (with --invite or --join). [default: detected]");
+    private readonly Option<string?> _run = RunName("With --join, the run to start or continue, if several share the token.");
+    private readonly Option<HostAndPort?> _address =
+        Address("--address", "Address at which others reach this machine. [default: detected]");
     private readonly Option<int?> _port = Value<int?>(
-        "--port", "PORT",
-        "Port to listen on (with --invite or --join). "
-            + $"[default: the port of --address, {HostAndPort.DefaultPort} with --invite, or a free port]")
+        "--port", "PORT", $"Port to listen on. [default: that of --address, {HostAndPort.DefaultPort} with --invite, or a free one]")
         .AtLeast(1).AtMost(IPEndPoint.MaxPort);
     private readonly Option<HostAndPort?> _via =
-        Address("--via", "Connect to this address instead of the one in the token, such as a tunnel (with --join).");
+        Address("--via", "With --join, connect to this address instead of the token's, such as a tunnel.");
     private readonly Option<double?> _wait = Value<double?>(
         "--wait", "SECONDS",
-        "Time to wait for a rank, and then for all workers to join (with --invite or --join). "
-            + $"[default: {RankSearch.DefaultWait.TotalSeconds} for a rank; then {Gathering.DefaultWait.TotalSeconds} if the token is from "
-            + "--invite, otherwise 0]")
+        $"Time to wait for a rank ({RankSearch.DefaultWait.TotalSeconds}), and then for all workers "
+            + $"({Gathering.DefaultWait.TotalSeconds} if the token is from --invite, otherwise 0).")
         .AtLeast(0).AtMostADay();
 
-    public Option[] All => [_invite, _join, _run, _local, _address, _port, _via, _wait];
+    public Option[] All => [_invite, _join, _run, _address, _port, _via, _wait];
 
     /// <summary>Returns what is wrong with a combination of options, or null.</summary>
     public string? Problem(CommandResult result)
     {
         bool Has(Option option) => result.GetResult(option) is { Implicit: false };
+        string? perMachine = result.GetResult(torchrun.PerMachine)?.TypedName();
         return (Has(_invite), Has(_join)) switch
         {
             (true, true) => "--invite and --join cannot be combined. To invite from a machine that has joined, run 'dpwa token' there.",
+            (true, _) or (_, true) when torchrun.Standalone(result) is { } option =>
+                $"{option.Name} cannot be combined with --invite or --join, which are for several machines. Remove it.",
             (true, _) when !Has(workers) => "--invite requires --workers, the total number of workers on all machines.",
             (_, false) when Has(_run) => "--run requires --join.",
             (true, _) when Has(_via) => "--via requires --join. To put another address into the token, use --address.",
-            (_, true) when Has(workers) => "--workers cannot be combined with --join. To start several workers here, use --local.",
-            (_, true) when Has(names) && Has(_local) => "--names and --local cannot be combined.",
+            (_, true) when Has(workers) => "--workers cannot be combined with --join. To start several workers here, use --nproc-per-node.",
+            _ when Has(names) && perMachine is not null => $"--names and {perMachine} cannot be combined.",
+            (false, false) when Has(workers) && perMachine is not null =>
+                $"--workers and {perMachine} mean the same without --invite. Pass only one of them.",
             (false, false) when All.FirstOrDefault(Has) is { } option => $"{option.Name} requires --invite or --join.",
             _ => null,
         };
@@ -68,7 +70,7 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
     /// <summary>Returns the request; null without --invite and --join.</summary>
     /// <exception cref="LaunchException">The options do not fit each other.</exception>
     /// <exception cref="DpwaConfigurationException">The token is invalid.</exception>
-    public JoinRequest? Request(ParseResult arguments, string? method)
+    public JoinRequest? Request(ParseResult arguments, string? method, int? local)
     {
         JoinToken? token = arguments.GetResult(_join) is null ? null : TokenArgument.Read(arguments.GetValue(_join), "--join");
 
@@ -85,9 +87,9 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names)
         }
 
         int count = token.Workers;
-        int? local = arguments.GetValue(_local);
         IReadOnlyList<string> chosen = [.. arguments.GetList(names).Distinct()];
-        if (local > count) throw new LaunchException($"--local is {local}, but the whole run has only {count} workers.");
+        if (local > count)
+            throw new LaunchException($"This machine would start {local} workers, but the whole run has only {count} workers.");
         if (chosen.FirstOrDefault(name => WorkerNames.IndexOf(name, count) is null) is { } unknown)
             throw new LaunchException($"Unknown worker {Words.Quote(unknown)}. The workers of this run are named w1 to w{count}.");
         return new(token, local, chosen, arguments.GetValue(_wait) is { } wait ? TimeSpan.FromSeconds(wait) : null)

@@ -31,6 +31,18 @@ internal static partial class TokenArgument
                 + $"(tokens start with '{JoinToken.Prefix}'). Get one from 'dpwa token'.");
     }
 
+    /// <summary>Returns true if a path names a readable file that starts like a token.</summary>
+    public static bool IsTokenFile(string path)
+    {
+        char[] start = new char[JoinToken.Prefix.Length];
+        BestEffort.Run(() =>
+        {
+            using var reader = new StreamReader(path);
+            reader.ReadBlock(start);
+        });
+        return start.AsSpan().SequenceEqual(JoinToken.Prefix);
+    }
+
     /// <summary>Creates the argument of a command.</summary>
     public static Argument<string?> Optional() => new("TOKEN")
     {

@@ -29,6 +29,12 @@ internal sealed record RunRequest(
 
     public SettingOverrides Overrides { get; init; }
 
+    /// <summary>Whether the command follows <c>--</c> or <c>--no-python</c>, so that an executable script starts as in a shell.</summary>
+    public bool PrefersExecutable { get; init; }
+
+    /// <summary>Whether the user has said that the run has no other machines.</summary>
+    public bool IsStandalone { get; init; }
+
     /// <summary>Whether the ports are known to be free, or held by this process for its workers.</summary>
     public bool ArePortsChecked { get; init; }
 
@@ -51,12 +57,6 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     /// <summary>Returns the option that makes <c>dpwa run</c> and others read this configuration.</summary>
     public static string ConfigOption(string path) => path == DefaultConfig ? "" : $" --config {path}";
 
-    /// <summary>Returns the full path of a program.</summary>
-    /// <exception cref="LaunchException">There is no such program.</exception>
-    public static string FindProgram(string program) => Programs.Find(program) ?? throw new LaunchException(File.Exists(program)
-        ? $"'{program}' is not executable. Run 'chmod +x {program}', or start it with its interpreter, such as 'python' or 'bash'."
-        : $"Cannot find the program '{program}'. Check that it is installed and on the PATH.");
-
     /// <summary>
     /// Reads the configuration and finds the workers of this machine. Also checks that each worker can listen on its
     /// port and that the program exists.
@@ -65,7 +65,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     /// <exception cref="DpwaConfigurationException">The configuration is invalid.</exception>
     public static async Task<RunPlan> MakeAsync(RunRequest request, RunDirectory directory, CancellationToken ct)
     {
-        request = request with { Command = [FindProgram(request.Command[0]), .. request.Command.Skip(1)] };
+        request = request with { Command = WorkerCommand.Resolve(request.Command, request.PrefersExecutable) };
         List<string> notes = directory.Note is null ? [] : [directory.Note];
         if (request.Launched is { } launched) return UnderScheduler(request, launched, directory, notes);
 
@@ -173,6 +173,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
             ["DPWA_WORLD_SIZE"] = $"{worldSize}",
         };
         request.Overrides.AddTo(environment);
+        string[] unknown = [.. KnownVariables.FindUnknown(Environment.GetEnvironmentVariables())];
+        if (unknown.Length > 0) environment[KnownVariables.WarnedVariable] = string.Join(',', unknown);
         if (request.JsonLogs) environment["DPWA_LOG_FORMAT"] = "json";
         if (gpu is not null) environment[GpuList.Variable] = gpu;
 
@@ -199,8 +201,8 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         string? config = request.Config ?? directory.JoinedConfig ?? (File.Exists(DefaultConfig) ? DefaultConfig : null);
         if (request.Workers is not { } count)
         {
-            return config ?? throw new LaunchException($"There is no {DefaultConfig} in this directory. Pass --workers N to run N local "
-                + "workers, create a configuration with 'dpwa init', or pass one with --config.");
+            return config ?? throw new LaunchException($"There is no {DefaultConfig} in this directory. Pass --workers N before the "
+                + "program to run N local workers, create a configuration with 'dpwa init', or pass one with --config.");
         }
 
         DpwaOptions settings = config is null ? new() : ConfigurationReader.Load(config, workers: [], prefersFile: true);
@@ -242,6 +244,9 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         }
 
         int all = options.Workers.Count;
+        if (request.IsStandalone && local.Count < all)
+            throw new LaunchException($"{config} has workers on other machines. Remove --standalone and --nnodes, or use another file.");
+
         string otherNames = Screen.Names([.. others.Select(worker => worker.Name)]);
         if (others.Count > 0)
             notes.Add($"{others.Count} of {all} workers belong to other machines and are not started here: {otherNames}.");
@@ -250,7 +255,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
 
         int count = request.Workers ?? local.Count;
         if (count <= local.Count) return [.. local.Take(count)];
-        throw new LaunchException($"{config} has {Screen.Plural(local.Count, "worker")} on this machine, but --workers is {count}. "
-            + "Add workers to the file, or omit --workers.");
+        throw new LaunchException($"{config} has {Screen.Plural(local.Count, "worker")} on this machine, but you asked for {count}. "
+            + "Add workers to the file, or omit --workers and --nproc-per-node.");
     }
 }

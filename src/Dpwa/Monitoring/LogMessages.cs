@@ -176,6 +176,9 @@ internal static partial class LogMessages
     [LoggerMessage(30, LogLevel.Warning, "{Description}.")]
     public static partial void TrainsAlone(this ILogger logger, string description);
 
+    [LoggerMessage(295, LogLevel.Warning, "{Warning}")]
+    public static partial void UnknownVariable(this ILogger logger, string warning);
+
     [LoggerMessage(29, LogLevel.Warning, "This worker cannot find its peers through {Source}: {Why}.")]
     public static partial void DiscoveryFailed(this ILogger logger, string source, string why);
 

@@ -35,8 +35,8 @@ public sealed class InitTests : CommandTest
     }
 
     [Theory]
-    [InlineData("train.py", "dpwa run -- python train.py")]
-    [InlineData("MyTraining.csproj", "dpwa run -- dotnet out/MyTraining.dll")]
+    [InlineData("train.py", "dpwa run train.py")]
+    [InlineData("MyTraining.csproj", "dpwa run out/MyTraining.dll")]
     public async Task The_next_step_fits_the_language_of_the_folder(string file, string expected)
     {
         Folder.Write(file, "");

@@ -9,7 +9,7 @@ internal static class Identities
 {
     public const string Key = "00112233445566778899aabbccddeeff0123456789abcdef0123456789abcdef";
 
-    private const string Variable = "DPWA_TESTS_CLUSTER_KEY";
+    private const string Variable = "DPWA_TEST_CLUSTER_KEY";
 
     private static readonly DateTimeOffset Now = DateTimeOffset.UtcNow;
     private static readonly X509Certificate2 Authority = NewAuthority("Dpwa cluster authority");

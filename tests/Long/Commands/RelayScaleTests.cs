@@ -49,7 +49,7 @@ public sealed class RelayScaleTests : TokenTest
 
     private static MergeResult Train(JoinToken token, int rank, Model model, Barrier connecting, RecordingLogs logs)
     {
-        const string keyVariable = "DPWA_RELAY_SCALE_KEY";
+        const string keyVariable = "DPWA_TEST_RELAY_KEY";
         Environment.SetEnvironmentVariable(keyVariable, token.Key);
         string name = WorkerNames.NameOf(rank);
         var options = new DpwaOptions

@@ -52,7 +52,6 @@ def tell_of_untested_versions() -> None:
     if untested:
         tell(
             logging.INFO,
-            "Dpwa has not been tested with %s. To check this installation, run: "
-            "python -m dpwa.selftest",
+            "Dpwa has not been tested with %s. To check this installation, run: dpwa selftest",
             ", ".join(untested),
         )

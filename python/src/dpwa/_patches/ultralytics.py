@@ -15,7 +15,7 @@ GPU_INDICES = re.compile(r"(cuda:?|[-\d,\[\]() '])+", re.IGNORECASE)
 
 REMEDY = (
     "YOLO joins only below dpwa run, in a program that imports none of Dpwa's adapters: "
-    "dpwa run --join TOKEN -- yolo train ..."
+    "dpwa run --join TOKEN yolo train ..."
 )
 
 

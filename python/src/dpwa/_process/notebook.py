@@ -16,7 +16,7 @@ INVITATION = """Run this in each of the other notebooks:
 
   dpwa.init("{}")
 
-To join from a script, run: dpwa run --join TOKEN -- python train.py
+To join from a script, run: dpwa run --join TOKEN train.py
 The token contains the run's secret key, so clear this output before you share the notebook."""
 
 _holder = 0  #: the process that has asked for a rank; a forked child must leave that alone

@@ -1,4 +1,4 @@
-"""``python -m dpwa.selftest`` checks that Dpwa trains correctly on this machine.
+"""``dpwa selftest`` checks that Dpwa trains correctly on this machine.
 
 Only the modules in ``_programs`` import PyTorch. They run in processes of their own, so that a
 crash still gets a report.

@@ -1,4 +1,4 @@
-"""The command ``python -m dpwa.selftest``: the order of its trainings, and its verdict."""
+"""The command ``dpwa selftest``: the order of its trainings, and its verdict."""
 
 from __future__ import annotations
 
@@ -142,7 +142,7 @@ def _is_installed(package: str) -> bool:
 
 
 def main() -> int:
-    argparse.ArgumentParser(prog="python -m dpwa.selftest", description=DESCRIPTION).parse_args()
+    argparse.ArgumentParser(prog="dpwa selftest", description=DESCRIPTION).parse_args()
     if not _is_installed("torch"):
         print("The self-test needs PyTorch. Install it with: pip install torch", file=sys.stderr)
         return 2

@@ -1,5 +1,6 @@
 using System.ComponentModel;
 using System.Diagnostics;
+using System.Runtime.InteropServices;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Processes;
 
@@ -17,6 +18,10 @@ internal sealed record GpuList(IReadOnlyList<string> Devices)
 
     // A driver that hangs must not keep a CPU-only run from starting.
     private static readonly TimeSpan DriverTimeout = TimeSpan.FromSeconds(20);
+
+    /// <summary>Whether this machine has a GPU of Apple or the driver of AMD, which PyTorch can use but this class cannot count.</summary>
+    public static bool MayHaveOtherBrand =>
+        OperatingSystem.IsMacOS() ? RuntimeInformation.OSArchitecture is Architecture.Arm64 : File.Exists("/dev/kfd");
 
     /// <summary>Returns the GPUs that a scheduler or the user has selected, or all GPUs of this machine.</summary>
     public static GpuList Own() => Environment.GetEnvironmentVariable(Variable) is { } visible ? Parse(visible) : First(CountDevices());
@@ -46,7 +51,7 @@ internal sealed record GpuList(IReadOnlyList<string> Devices)
         if (Devices.Count > 1 && perWorker is null && Torchrun.RanksOf(command) is > 1 and var ranks)
         {
             throw new LaunchException($"torchrun starts {ranks} ranks, but each worker would see only one of the {Devices.Count} GPUs. "
-                + $"Add '--gpus-per-worker {ranks}' before '--', or '--gpus-per-worker 1' if the ranks should share one.");
+                + $"Add '--gpus-per-worker {ranks}' before 'torchrun', or '--gpus-per-worker 1' if the ranks should share one.");
         }
     }
 

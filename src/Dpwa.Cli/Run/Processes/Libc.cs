@@ -5,6 +5,7 @@ namespace Dpwa.Cli.Run.Processes;
 /// <summary>Functions of the C library that .NET does not provide.</summary>
 internal static partial class Libc
 {
+    public const int SigHup = 1;
     public const int SigInt = 2;
     public const int SigQuit = 3;
     public const int SigKill = 9;

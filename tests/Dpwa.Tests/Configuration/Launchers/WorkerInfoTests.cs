@@ -107,7 +107,7 @@ public sealed class WorkerInfoTests : IDisposable
     {
         DpwaConfigurationException exception = Assert.Throws<DpwaConfigurationException>(() => Find("", TwoWorkers));
         Assert.EndsWith(
-            "the file lists 2 workers, but the rank of this one is not set; start them with 'dpwa run -- COMMAND', or set "
+            "the file lists 2 workers, but the rank of this one is not set; start them with 'dpwa run PROGRAM', or set "
                 + "DPWA_WORLD_SIZE=1 to train alone",
             exception.Message,
             StringComparison.Ordinal);

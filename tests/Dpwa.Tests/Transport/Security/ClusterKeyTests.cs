@@ -113,7 +113,7 @@ public sealed class ClusterKeyTests : IDisposable
         Assert.Contains(
             "the file does not exist; it should be the cluster key", Wrong(new(File: _folder["none"])), StringComparison.Ordinal);
         Assert.Contains(
-            "the environment variable DPWA_NOT_SET is not set", Wrong(new(Environment: "DPWA_NOT_SET")), StringComparison.Ordinal);
+            "the environment variable DPWA_TEST_UNSET is not set", Wrong(new(Environment: "DPWA_TEST_UNSET")), StringComparison.Ordinal);
         Assert.Contains("larger than 64 KiB", Wrong(new(File: _folder.Write("long", new string('a', 70_000)))), StringComparison.Ordinal);
     }
 
