@@ -33,7 +33,7 @@ body:
     attributes:
       label: Environment
       description: >-
-        With Python, paste the report of `python -m dpwa.selftest`, which takes about two minutes.
+        With Python, paste the report of `dpwa selftest`, which takes about two minutes.
         With .NET, include the output of `dpwa --version`, your operating system, and the version of TorchSharp.
     validations:
       required: true

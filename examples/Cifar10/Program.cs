@@ -4,7 +4,7 @@
 //   dotnet run -c Release --project examples/Cifar10
 //
 // The workers of dpwa.yaml, each on its own CPUs:
-//   dpwa run -- dotnet examples/Cifar10/bin/Release/net10.0/Cifar10.dll --epochs 10
+//   dpwa run examples/Cifar10/bin/Release/net10.0/Cifar10.dll --epochs 10
 //
 // With the model and settings of the original example:
 //   dotnet run -c Release --project examples/Cifar10 -- --model preactresnet18 --data DIR --epochs 200

@@ -3,7 +3,7 @@
 This is the program of docs/tutorials/your-own-method.md.
 
     python elastic_gossip.py simulate
-    dpwa run --workers 2 -- python elastic_gossip.py train
+    dpwa run --workers 2 elastic_gossip.py train
 
 Expected: a plot in curves.png; and a test loss below 0.4, the same in both workers, with the merged
 model in model.pt.

@@ -2,7 +2,7 @@
 
 It has no line for Dpwa.
 
-    dpwa run --workers 2 -- python finetune.py [--lora]
+    dpwa run --workers 2 finetune.py [--lora]
 
 Expected: a test accuracy of about 90 %, and the model in the folder out. Requires transformers 5,
 accelerate, datasets and peft, and downloads 92 MB. Banking77 has 13,083 questions of a bank's

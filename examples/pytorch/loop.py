@@ -2,7 +2,7 @@
 
 docs/guides/coming-from-ddp.md has its DDP version.
 
-    dpwa run --workers 2 -- python loop.py
+    dpwa run --workers 2 loop.py
 
 Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.pt.
 The script resumes from checkpoint.pt if that file exists, so delete it to train from scratch.

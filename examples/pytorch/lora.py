@@ -2,7 +2,7 @@
 
 Workers exchange only the adapters.
 
-    dpwa run --workers 2 -- python lora.py --model HuggingFaceTB/SmolLM2-135M --text book.txt
+    dpwa run --workers 2 lora.py --model HuggingFaceTB/SmolLM2-135M --text book.txt
 
 Expected: a lower test loss than before training, the same in both workers, and the averaged LoRA
 weights in the folder adapter. This example has been tested only with a tiny local model.

@@ -2,7 +2,7 @@
 
 This is the program of docs/tutorials/quickstart-pytorch.md.
 
-    dpwa run --workers 2 -- python quickstart.py
+    dpwa run --workers 2 quickstart.py
 
 Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.pt.
 """

@@ -2,7 +2,7 @@
 
 It downloads nothing, and has no line for Dpwa.
 
-    dpwa run --workers 2 -- python trainer.py
+    dpwa run --workers 2 trainer.py
 
 Expected: a test loss of about 2.0, and the merged model in the folder out. The workers share the
 800 steps that python trainer.py takes alone.

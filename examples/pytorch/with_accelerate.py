@@ -2,7 +2,7 @@
 
 It uses gradient accumulation, a learning rate schedule and checkpoints.
 
-    dpwa run --workers 2 -- python with_accelerate.py
+    dpwa run --workers 2 with_accelerate.py
 
 Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.pt. If
 you interrupt it, the same command resumes.

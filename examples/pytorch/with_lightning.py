@@ -1,6 +1,6 @@
 """Trains a small classifier with PyTorch Lightning. Only the strategy differs from a DDP script.
 
-    dpwa run --workers 2 -- python with_lightning.py
+    dpwa run --workers 2 with_lightning.py
 
 Expected: a test accuracy above 90 %, the same in both workers, and the merged model in model.ckpt.
 """
