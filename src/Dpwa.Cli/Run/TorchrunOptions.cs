@@ -9,7 +9,7 @@ internal sealed class TorchrunOptions
 {
     private const string UseToken =
         "For several machines, pass '--invite --workers N' on the first one, and run the command that it prints on the others.";
-    private const string NeedsNoRendezvous = $"Remove it: on one machine, the workers find each other on free ports. {UseToken}";
+    private const string NeedsNoRendezvous = "Remove it: local workers get free ports, and other machines use --join.";
     private const string OutputIsFixed = "Remove it: each worker's output goes to the terminal, and to a file in the directory of --logs.";
     private const string NoEquivalent = "Remove it: Dpwa has no equivalent.";
 
@@ -18,7 +18,7 @@ internal sealed class TorchrunOptions
     private readonly Option<bool> _noPython = new("--no-python", "--no_python") { Hidden = true };
     private readonly Option[] _refused =
     [
-        Refused<string>("--node-rank", $"Remove it: ranks are assigned when machines join. {UseToken}"),
+        Refused<string>("--node-rank", "Remove it: each machine gets its ranks when it joins."),
         Refused<string>("--master-addr", NeedsNoRendezvous),
         Refused<string>("--master-port", NeedsNoRendezvous),
         Refused<string>("--rdzv-backend", NeedsNoRendezvous),
