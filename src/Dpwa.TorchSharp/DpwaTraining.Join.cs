@@ -42,23 +42,28 @@ public abstract partial class DpwaTraining
     }
 
     /// <summary>Joins the run that the launcher describes, to train on ready-made batches, which are not shuffled or disposed.</summary>
-    /// <param name="batches">The batches of an epoch, the same on every worker. In a loop, no other follows the last one.</param>
+    /// <param name="batches">
+    /// The batches of an epoch, the same on every worker: a list, or a reader that holds its batches, as those of the TorchSharp examples
+    /// do. A sequence that creates or reorders them in each enumeration causes an <see cref="ArgumentException"/>. In a loop, no other
+    /// batch follows the last one.
+    /// </param>
     /// <inheritdoc
     /// cref="Join{TSample, TBatch}(nn.Module, OptimizerHelper, DataLoader{TSample, TBatch}, int?, long?, Options, CancellationToken)"
     /// path="/*[not(self::summary or @name='loader')]"/>
     public static DpwaTraining<TBatch> Join<TBatch>(
-        nn.Module net, OptimizerHelper optimizer, IReadOnlyList<TBatch> batches, int? epochs = null, long? steps = null,
+        nn.Module net, OptimizerHelper optimizer, IEnumerable<TBatch> batches, int? epochs = null, long? steps = null,
         Options? options = null, CancellationToken cancellationToken = default) =>
         Join([net], [optimizer], batches, epochs, steps, options, cancellationToken);
 
     /// <summary>Joins the run to train several models or with several optimizers, as for a GAN, on ready-made batches.</summary>
     /// <remarks>See the overload for one model, and <see cref="Step(OptimizerHelper)"/>.</remarks>
     public static DpwaTraining<TBatch> Join<TBatch>(
-        IReadOnlyList<nn.Module> nets, IReadOnlyList<OptimizerHelper> optimizers, IReadOnlyList<TBatch> batches,
+        IReadOnlyList<nn.Module> nets, IReadOnlyList<OptimizerHelper> optimizers, IEnumerable<TBatch> batches,
         int? epochs = null, long? steps = null, Options? options = null, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(batches);
-        return new(nets, optimizers, new ListSource<TBatch>(batches), epochs, steps, options ?? new(), cancellationToken);
+        var source = new ListSource<TBatch>(BatchSequence.ToList(batches));
+        return new(nets, optimizers, source, epochs, steps, options ?? new(), cancellationToken);
     }
 
     /// <summary>Joins the run that the launcher describes, to train on a stream. Each batch is a list of its items.</summary>

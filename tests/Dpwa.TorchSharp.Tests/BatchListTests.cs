@@ -9,9 +9,10 @@ public sealed class BatchListTests
     [InlineData(1, 1)]
     [InlineData(2, 1)]
     [InlineData(3, 4)]
-    public void All_batches_are_read_and_no_full_one_follows_the_short_one(int workers, int slowdown)
+    [InlineData(3, 4, "reader")]
+    public void All_batches_are_read_and_no_full_one_follows_the_short_one(int workers, int slowdown, string data = "batches")
     {
-        using var run = new JoinedRun(workers) { Data = "batches" };
+        using var run = new JoinedRun(workers) { Data = data };
         for (int rank = 0; rank < workers; rank++)
             run.Start(rank, rank == 1 ? slowdown : 1);
 

@@ -58,8 +58,16 @@ internal static class SampleHashes
     public static Dictionary<string, uint> FieldsOf(object? sample)
     {
         Dictionary<string, uint> fields = [];
-        AddFields(fields, sample, path: "", MaxDepth);
+        AddFields(fields, sample, path: "", MaxDepth, TryHashField);
         return fields;
+    }
+
+    /// <summary>Returns a hash that is equal for two batches only if they have the same tensor objects, with the same values.</summary>
+    public static uint IdentityOf(object? batch)
+    {
+        Dictionary<string, uint> objects = [];
+        AddFields(objects, batch, path: "", MaxDepth, TryHashObject);
+        return Of(objects.Concat(FieldsOf(batch)));
     }
 
     /// <summary>Returns a hash of the invariant text of some values.</summary>
@@ -70,9 +78,9 @@ internal static class SampleHashes
     }
 
     /// <summary>Adds a value as one field if it can be hashed as a whole, and otherwise adds its parts.</summary>
-    private static void AddFields(Dictionary<string, uint> fields, object? value, string path, int depth)
+    private static void AddFields(Dictionary<string, uint> fields, object? value, string path, int depth, Func<object?, uint?> tryHash)
     {
-        if (TryHashField(value) is { } hash)
+        if (tryHash(value) is { } hash)
         {
             fields[path] = hash;
             return;
@@ -83,7 +91,14 @@ internal static class SampleHashes
 
         List<(string Name, object? Value)> parts = [.. PartsOf(value).Take(MaxElements)];
         foreach ((string name, object? part) in parts)
-            AddFields(fields, part, $"{path}/{name}", depth - 1);
+            AddFields(fields, part, $"{path}/{name}", depth - 1, tryHash);
+    }
+
+    /// <summary>Hashes a tensor or an array of numbers by its reference, and any other field by its value.</summary>
+    private static uint? TryHashObject(object? value)
+    {
+        bool isBuffer = value is Tensor || value?.GetType().GetElementType() is { IsPrimitive: true };
+        return isBuffer ? (uint)RuntimeHelpers.GetHashCode(value) : TryHashField(value);
     }
 
     /// <summary>Returns the hash of a readable tensor, a string, a number or a list of tokens; null for anything else.</summary>
@@ -92,6 +107,8 @@ internal static class SampleHashes
         // Machines may differ in the last bits of floats and in the folders of files, so neither is hashed.
         return value switch
         {
+            Tensor { IsInvalid: true } => null,
+
             // A tensor may be large, so only the few elements that FrozenWatch would look at stand for it.
             Tensor tensor => FrozenWatch.Sample(tensor) is { } values ? Of(values.Select(Rounded)) : null,
             string text => Of([File.Exists(text) ? Path.GetFileName(text) : text]),

@@ -150,10 +150,11 @@ internal sealed class JoinedRun(int workers) : IDisposable
             return (indexed, indexed.Loader, net, optimizer);
         }
 
-        if (Data == "batches")
+        if (Data is "batches" or "reader")
         {
             List<long[]> batches = [.. Stream(rank, 0, Samples).Chunk(Batch + 1)];
-            DpwaTraining<long[]> listed = Own(DpwaTraining.Join(net, optimizer, batches, Epochs, options: options));
+            IEnumerable<long[]> sequence = Data == "reader" ? batches.Where(_ => true) : batches;
+            DpwaTraining<long[]> listed = Own(DpwaTraining.Join(net, optimizer, sequence, Epochs, options: options));
             return (listed, listed.Loader, net, optimizer);
         }
 
