@@ -3,6 +3,7 @@ using System.Runtime.InteropServices;
 using System.Text;
 using Dpwa.Checkpoints;
 using Dpwa.Configuration.Launchers;
+using Dpwa.Monitoring;
 using Dpwa.Replication;
 using Dpwa.Simulation;
 using Dpwa.Tensors.Selection;
@@ -17,6 +18,9 @@ internal static unsafe partial class Exports
 
     /// <summary>How long a call blocks before it returns <see cref="Status.Pending"/>. Python handles Ctrl-C only between calls.</summary>
     private static readonly TimeSpan MaxWait = TimeSpan.FromMilliseconds(200);
+
+    // Not a module initializer: the library also has the dpwa command, which serves programs in both languages.
+    static Exports() => Wording.Current = Wording.Python;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_abi")]
     public static int Abi() => Version;

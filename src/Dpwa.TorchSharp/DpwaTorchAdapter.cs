@@ -17,8 +17,8 @@ namespace Dpwa.TorchSharp;
 /// initial weights and the learning rate.
 /// </para>
 /// <para>
-/// The adapter plays the role of PyTorch's <c>DistributedDataParallel</c>, but it does not wrap the model, and it averages
-/// parameters instead of gradients. Call <see cref="UpdateSend"/> before each batch and <see cref="UpdateWait"/> after the
+/// The adapter does not wrap the model, and it averages parameters instead of gradients.
+/// Call <see cref="UpdateSend"/> before each batch and <see cref="UpdateWait"/> after the
 /// optimizer step, or let <see cref="Step"/> make both calls. Call <see cref="FinalMerge"/> at the end.
 /// </para>
 /// <para>

@@ -13,7 +13,7 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp;
 
-/// <summary>Turns an existing TorchSharp training loop into a worker. It is the counterpart of <c>dpwa.join</c> in Python.</summary>
+/// <summary>Turns an existing TorchSharp training loop into a worker.</summary>
 /// <remarks>
 /// <para>
 /// Iterate over <see cref="Epochs"/> and <see cref="DpwaTraining{TBatch}.Loader"/>, and call <see cref="Step(double, long)"/> in place of
@@ -21,7 +21,7 @@ namespace Dpwa.TorchSharp;
 /// of the run performs the final merge.
 /// </para>
 /// <para>
-/// As with <c>DistributedDataParallel</c>, all workers start from the weights of rank 0. Dpwa then reseeds each worker, so that dropout
+/// All workers start from the weights of rank 0. Dpwa then reseeds each worker, so that dropout
 /// differs between them. To resume, load the checkpoint with <see cref="TorchCheckpoint"/> before you read the epoch. This class is
 /// not thread-safe.
 /// </para>

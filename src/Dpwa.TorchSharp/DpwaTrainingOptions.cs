@@ -82,7 +82,7 @@ public sealed class DpwaTrainingOptions
     /// <summary>Returns the connection in place of the launcher's, such as a simulated one.</summary>
     internal Func<IParameterSet, DpwaConnection>? Connect { get; init; }
 
-    /// <summary>Returns the worker's configuration. As with DistributedDataParallel, all start from the weights of rank 0.</summary>
+    /// <summary>Returns the worker's configuration. All start from the weights of rank 0.</summary>
     internal DpwaOptions ApplyTo(DpwaOptions found)
     {
         DpwaOptions own = Configure?.Invoke(found) ?? found;

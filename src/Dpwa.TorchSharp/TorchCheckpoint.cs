@@ -100,7 +100,7 @@ public static class TorchCheckpoint
     /// <summary>Loads only a model, from a checkpoint or from the file of <c>dpwa pull</c>, of a relay or of a rescue.</summary>
     /// <remarks>
     /// Except for checkpoints, these files lack frozen parameters and the buffers that workers do not exchange, which keep their values.
-    /// So create the model as the training did, with the same element types. The file may come from PyTorch.
+    /// So create the model as the training did, with the same element types. The file may come from any Dpwa program.
     /// </remarks>
     /// <param name="path">The safetensors file. Its checksum is verified.</param>
     /// <param name="net">The model to load into.</param>

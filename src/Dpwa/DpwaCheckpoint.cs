@@ -7,7 +7,7 @@ namespace Dpwa;
 /// <summary>Saves a worker's parameters and training state to a checkpoint file, and loads them to resume training.</summary>
 /// <remarks>
 /// <para>
-/// A checkpoint is a safetensors file, so you can read its tensors in Python. It contains a SHA-256 checksum, and a damaged
+/// A checkpoint is a safetensors file, so other tools can read its tensors. It contains a SHA-256 checksum, and a damaged
 /// file is rejected. Saving is atomic: an existing file is replaced only after the new one has been flushed to disk. A
 /// worker without peers resumes bit for bit.
 /// </para>

@@ -18,7 +18,7 @@ public enum BootstrapSource
 
     /// <summary>
     /// Like <see cref="Peer"/>. In addition, workers that start together with different weights copy the first worker's
-    /// weights, as with PyTorch's <c>DistributedDataParallel</c>.
+    /// weights.
     /// </summary>
     First,
 }

@@ -137,12 +137,12 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.NotFinite => "The peer's training has diverged. Check its loss and lower its learning rate",
         FailureKind.BadState =>
             "The peer's training has diverged, or it reports something other than its loss. Check its loss",
-        FailureKind.OtherModel => "Use the same model, moving averages (ema=), include and exclude patterns, and method in every worker",
+        FailureKind.OtherModel => "Use the same model, moving averages, include and exclude patterns, and method in every worker",
         FailureKind.OtherMethod => "Use the same method in every worker, or they cannot average",
         FailureKind.OtherCluster =>
             "Set the same 'cluster' for all workers that train together, and use different ports for different clusters",
         FailureKind.NotAPeer =>
-            "Add this worker under 'workers' in the peer's configuration, or with AddPeer. If it was removed on purpose, stop it",
+            "Add this worker under 'workers' in the peer's configuration. If it was removed on purpose, stop it",
         FailureKind.WrongWorker => "Use the same configuration for all workers, and check which worker was started at that address",
         FailureKind.NotReady =>
             "This is normal until the peer has taken its first step. If it persists, check that the peer's parameters are finite",

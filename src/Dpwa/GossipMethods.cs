@@ -88,7 +88,7 @@ internal static class GossipMethods
         if (options.Transport == TransportChoice.SharedMemory)
             yield return ("transport", $"{subject} does not support shared_memory; use 'transport: auto'");
         if (method == Sparse && options is not { Topology: Topology.Random, Rule: null })
-            yield return ("topology", "the method sparse sends to all peers, so it cannot follow a topology or a Rule; remove that");
+            yield return ("topology", "the method sparse sends to all peers, so it cannot follow a topology or a custom rule; remove that");
         int discovered = options.Discovery?.Gossip ?? options.Discovery?.Workers ?? 0;
         if (Math.Max(options.Workers.Count, discovered) > MaxOneWayWorkers)
             yield return ("method", $"{subject} supports at most {MaxOneWayWorkers} workers; use 'method: ad-psgd'");

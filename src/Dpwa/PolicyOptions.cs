@@ -50,8 +50,8 @@ public sealed record PolicyOptions
     public bool ExperimentCheck { get; init; } = true;
 
     /// <summary>
-    /// Whether a PyTorch model on a CUDA device is copied to and from the host in the background (<c>async_staging</c>).
-    /// This has not been tested on a real GPU.
+    /// Whether a model on a CUDA device is copied to and from the host in the background (<c>async_staging</c>).
+    /// This has no effect on a TorchSharp model, and has not been tested on a real GPU.
     /// </summary>
     public bool AsyncStaging { get; init; } = true;
 

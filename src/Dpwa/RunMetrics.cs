@@ -14,7 +14,7 @@ namespace Dpwa;
 /// </example>
 public readonly record struct RunMetrics
 {
-    /// <summary>The global step, which counts as <c>DistributedDataParallel</c> does: one for a step of every worker.</summary>
+    /// <summary>The global step, which counts as in synchronous training: one for a step of every worker.</summary>
     public double Step { get; init; }
 
     /// <summary>The number of epochs that the workers have completed together, or 0 while the length of an epoch is not known.</summary>

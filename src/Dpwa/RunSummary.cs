@@ -13,7 +13,7 @@ public enum RunOutcome
     /// </summary>
     Finished,
 
-    /// <summary>A worker called <c>Stop</c>, or its Python framework stopped early; see <see cref="RunSummary.StoppedBy"/>.</summary>
+    /// <summary>A worker called <c>Stop</c>, or its training framework stopped early; see <see cref="RunSummary.StoppedBy"/>.</summary>
     Stopped,
 
     /// <summary>

@@ -160,7 +160,7 @@ public sealed class WeightBlock
     public void Pull(float share)
     {
         if (!_isMeasured)
-            throw new InvalidOperationException("Pull needs the weights, so call it in Visit.");
+            throw new InvalidOperationException("A pull needs the weights, so it is possible only during a visit.");
         _pull += share is >= 0 and <= 1 ? share : throw new ArgumentException("The share must be from 0 to 1.", nameof(share));
     }
 

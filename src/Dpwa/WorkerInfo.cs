@@ -193,7 +193,7 @@ public sealed class WorkerInfo
         {
             throw ErrorList.Fatal(default,
                 $"{called}, but the addresses of its peers are unknown; write {DefaultFile} with 'workers' or 'discovery', start them with "
-                    + $"'dpwa run' or torchrun, or {LaunchEnvironment.ToTrainAlone}");
+                    + $"'dpwa run', or {LaunchEnvironment.ToTrainAlone}");
         }
 
         var options = DpwaOptions.Load(file);

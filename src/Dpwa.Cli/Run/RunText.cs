@@ -24,10 +24,9 @@ internal sealed class RunText
     private const string FailedAsSaver = "But the program has failed after the training. If no worker has saved the model, run the same "
         + "command again. With 'dpwa relay --keep', that takes no training step.";
 
-    private const string NeverJoined = $"""
+    private static string NeverJoined(WorkerResult worker) => $"""
         A program that never joins the run trains a model of its own in each worker, and they may have overwritten each other's files.
-        Programs that use Hugging Face's Trainer, Lightning or YOLO join by themselves, unless a wrapper script resets PYTHONPATH.
-        In any other program, add dpwa.join() or DpwaTraining.Join().
+        {worker.Language.HowToJoin}
         If the command does not train, or starts the program in a container, set {WorkerGroup.RequireJoinVariable}=0.
         """;
 
@@ -139,7 +138,8 @@ internal sealed class RunText
         }
 
         if (finished.Results.Any(result => result.HasFailedAsSaver)) Console.Out.WriteLine(FailedAsSaver);
-        if (finished.Results.Any(result => result.Outcome is WorkerOutcome.NeverJoined)) Console.Out.WriteLine(NeverJoined);
+        if (finished.Results.FirstOrDefault(result => result.Outcome is WorkerOutcome.NeverJoined) is { } alone)
+            Console.Out.WriteLine(NeverJoined(alone));
         if (finished.Results.Select(result => result.FailedAfterRemoteSaver).FirstOrDefault(name => name is not null) is { } saver)
             Console.Out.WriteLine(_out.Foreign(FailedAfterRemoteSave(saver)));
     }

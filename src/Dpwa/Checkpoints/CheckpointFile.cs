@@ -271,7 +271,7 @@ internal sealed class CheckpointFile : IDisposable
         if (length > MaxHeader)
             throw new FormatException(
                 $"has a header of {length} bytes, more than the maximum of {MaxHeader}: it is corrupted, or not a safetensors file. "
-                    + "If net.save or torch.save has written it, use their load");
+                    + "If your framework has written it, load it with that framework");
         long dataLength = _file.Length - start.Length - (long)length;
         if (dataLength < 0)
             throw new FormatException($"is incomplete: its header has {length} bytes, but the file contains {_file.Length - start.Length}");

@@ -1,4 +1,5 @@
 using Dpwa.Join;
+using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
@@ -31,7 +32,7 @@ internal static class RunCheckpoint
         if (state.Run.Length > 0 && TryDecode(state.Run) is null)
         {
             return "its run state is corrupted, or was written by a version of Dpwa from before protocol version 29. You can still "
-                + "start a new run from its weights, with DpwaCheckpoint.LoadWeights or TorchCheckpoint.LoadWeights";
+                + $"start a new run from its weights, with {Wording.Current.LoadWeights}";
         }
 
         return null;

@@ -39,7 +39,7 @@ internal static class SummaryText
         if (run.MissingShare >= MinMissingShare && run.MissingShare * joined.Sum(worker => worker.Steps) > MinMissingSteps)
             yield return Invariant($"The model lacks about {100 * run.MissingShare:0} % of the updates.");
         if (run.HasMixedData)
-            yield return $"Warning: the workers' data differed, so check the model. {LogMessages.CausesOfOtherData}";
+            yield return $"Warning: the workers' data differed, so check the model. Likely causes: {Wording.Current.CausesOfOtherData}.";
         if (run.Recipe is not null)
             yield return $"Recipe: {run.Recipe}";
         if (run.Loss is { } loss)

@@ -27,8 +27,7 @@ internal sealed class CallGuard(Action release)
             throw new InvalidOperationException($"{unfinished} was interrupted. Repeat the call until it has finished.");
         if (Interlocked.Exchange(ref _inUse, 1) != 0)
         {
-            throw new InvalidOperationException(
-                "Another thread is already in UpdateSend or UpdateWait. Use a connection from one thread at a time.");
+            throw new InvalidOperationException("Another thread is already using this worker. Use it from one thread at a time.");
         }
 
         return new(this);

@@ -85,6 +85,6 @@ internal sealed class EndReport(
     {
         double clock = history.Version.Clock;
         if (_clockAtFinish >= MinStepsApart && clock - _clockAtFinish > Math.Max(MinStepsApart, MinShareApart * clock))
-            context.Log.Visible.Once("ended apart")?.EndedApart(_clockAtFinish, clock);
+            context.Log.Visible.Once("ended apart")?.EndedApart(_clockAtFinish, clock, Wording.Current.SharedLoops);
     }
 }

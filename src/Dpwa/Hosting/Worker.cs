@@ -351,7 +351,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (Steps.HasTrained && !FollowsSaver)
         {
             throw new InvalidOperationException(
-                "Training has already started. Copy a peer's model before the first UpdateSend of a new connection.");
+                "Training has already started. Copy a peer's model before the first step of a new worker.");
         }
 
         if (!_hasAskedForModel)

@@ -91,7 +91,7 @@ internal sealed class WorkerRuntime
         if (HasBegun)
             throw new InvalidOperationException(
                 $"Training has already started (step {Parts.History.Step}, clock {Clock:0.###}). Restore a state before the first "
-                    + "UpdateSend of a new connection, and before you copy the model of a peer.");
+                    + "step of a new worker, and before you copy the model of a peer.");
     }
 
     /// <summary>Sets the live model, once its layout is known.</summary>

@@ -79,14 +79,14 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
             if (choosesBatches && Own.FirstBatches != 0 && Own.FirstBatches == peer.Data.FirstBatches)
                 log.Once("same batches")?.TrainsOnSameBatches(peer.Name);
             if (Own.DividesOtherDataThan(peer.Data))
-                log.Once("other data")?.DividesOtherData(peer.Name);
+                WarnOfOtherData(peer.Name);
             if (Own.Frozen.Contradicts(peer.Data.Frozen))
                 log.Once("other frozen tensors")?.HasOtherFrozenTensors(peer.Name);
         }
 
         Remember(Own.Content);
         if (ContradictsAny(Own.Content, _datasets))
-            log.Once("other data")?.DividesOtherData("an earlier worker of this run");
+            WarnOfOtherData("an earlier worker of this run");
     }
 
     /// <summary>Returns true if any two workers of the run have had different samples, or different orders; otherwise, false.</summary>
@@ -109,6 +109,9 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
             return "the stream is not the same each time it is read";
         return null;
     }
+
+    private void WarnOfOtherData(string peer) =>
+        context.Log.Visible.Once("other data")?.DividesOtherData(peer, Wording.Current.CausesOfOtherData, Wording.Current.OwnData);
 
     private static DataHashes[] HashesOfTrainers(MembershipSnapshot members) =>
         [.. members.All.Where(worker => worker.HasJoined && worker.HasStepped).Select(worker => worker.Data)];

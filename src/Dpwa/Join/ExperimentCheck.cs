@@ -143,7 +143,7 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
             return null;
 
         const string difference = "it differs from that run in its data or their order";
-        const string cause = "If the experiment is the same, and only a date in a chat template or the packing has changed";
+        string cause = $"If the experiment is the same, and {Wording.Current.HarmlessDataChange}";
         if (run.Offer.IsFinal)
         {
             return $"{difference}, and that run has ended. {StartAnew}. {cause}, add --continue-anyway to save that run's final model. "

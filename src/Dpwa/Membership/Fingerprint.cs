@@ -1,4 +1,5 @@
 using Dpwa.Configuration;
+using Dpwa.Monitoring;
 using Dpwa.Transport.Wire;
 using static System.FormattableString;
 
@@ -61,7 +62,7 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
     /// <summary>Returns a phrase that names the difference from the run's fingerprint; null if there is none.</summary>
     public string? DifferenceFrom(Fingerprint run)
     {
-        string name = UntrustedText.Printable(Name);
+        string name = UntrustedText.Printable(Wording.Current.NameOfSetting(Name));
         if (Kind == FingerprintKind.FrozenWeights)
         {
             double distance = Norm(Values.Zip(run.Values, (own, theirs) => own - theirs));

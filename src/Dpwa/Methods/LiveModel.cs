@@ -257,7 +257,7 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
         model.RepairOptimizer();
         Log.Once("not finite")?.ModelNotFinite(
             "They were restored to their last finite values. Unless you have passed the optimizer to the adapter, reset it "
-                + "whenever a step's result has model_was_replaced (in C#: ModelWasReplaced)");
+                + $"whenever a step's result has {Wording.Current.ModelWasReplaced}");
         _lostSteps++;
         if (_lostSteps == ManyLostSteps)
             Log.StepsAreLost(ManyLostSteps);

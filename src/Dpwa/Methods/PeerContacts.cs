@@ -21,7 +21,7 @@ internal sealed class PeerContacts(
     : IContactLog
 {
     private const string NoPeers =
-        "this worker has no peers, because it is the only one in its configuration. Add others under 'workers' or with AddPeer";
+        "this worker has no peers, because it is the only one in its configuration. Add others under 'workers'";
 
     private const string NoneAvailable = "no peer is available: all are down or waiting to be retried";
 

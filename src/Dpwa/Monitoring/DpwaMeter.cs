@@ -38,7 +38,7 @@ internal static class DpwaMeter
     private static readonly Histogram<double> Wait = Meter.CreateHistogram<double>(
         "dpwa.update_wait.duration",
         "s",
-        "How long UpdateWait blocked the training, including the averaging.",
+        "How long the end of a step blocked the training, including the averaging.",
         tags: null,
         new() { HistogramBucketBoundaries = Seconds });
     private static readonly Histogram<long> Size = Meter.CreateHistogram<long>(

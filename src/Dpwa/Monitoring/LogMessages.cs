@@ -11,10 +11,6 @@ namespace Dpwa.Monitoring;
 /// </remarks>
 internal static partial class LogMessages
 {
-    public const string CausesOfOtherData = "Likely causes: today's date in a chat template (harmless), packing or map() with another "
-        + "number of CPUs, the order of a Python set (use the same PYTHONHASHSEED everywhere), a split or shuffle without a seed, or "
-        + "different or unsorted files.";
-
     [LoggerMessage(1, LogLevel.Information, "{Worker} is listening on {EndPoint}.")]
     public static partial void Listening(this ILogger logger, string worker, string endPoint);
 
@@ -88,9 +84,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         24,
         LogLevel.Warning,
-        "{Count} steps were started but not ended, so nothing is averaged. Call update_wait (in C#: UpdateWait) after each "
-            + "optimizer step.")]
-    public static partial void UpdateWaitMissing(this ILogger logger, int count);
+        "{Count} steps were started but not ended, so nothing is averaged. Call {UpdateWait} after each optimizer step.")]
+    public static partial void UpdateWaitMissing(this ILogger logger, int count, string updateWait);
 
     [LoggerMessage(26, LogLevel.Information, "{Description}.")]
     public static partial void Identified(this ILogger logger, string description);
@@ -113,8 +108,8 @@ internal static partial class LogMessages
         34,
         LogLevel.Warning,
         "These buffers are not averaged, so each worker keeps its own values: {Names}. By default, only running means and variances are "
-            + "averaged. To average a learned buffer such as a codebook, name it in 'include': [\"*\", \"{Example}\"].")]
-    public static partial void OwnBuffers(this ILogger logger, string names, string example);
+            + "averaged. To average a learned buffer such as a codebook, name it in {Include}: [\"*\", \"{Example}\"].")]
+    public static partial void OwnBuffers(this ILogger logger, string names, string include, string example);
 
     [LoggerMessage(
         60,
@@ -235,8 +230,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         105,
         LogLevel.Warning,
-        "This worker and {Peer} started from different weights, which are now averaged. Unlike in DistributedDataParallel, the weights of "
-            + "rank 0 were not broadcast. Use the same seed, or load the same weights, in every worker.")]
+        "This worker and {Peer} started from different weights, which are now averaged. The weights of rank 0 were not broadcast. "
+            + "Use the same seed, or load the same weights, in every worker.")]
     public static partial void DifferentInitialWeights(this ILogger logger, string peer);
 
     [LoggerMessage(
@@ -319,8 +314,8 @@ internal static partial class LogMessages
         LogLevel.Warning,
         "This worker finished at step {Step:0} and waited while slower workers continued to step {End:0}. This wastes time, and "
             + "with non-IID data the model loses accuracy on this worker's data. To make all workers finish together, iterate over "
-            + "Batches() (in Python: steps(), batches() or dpwa.join()).")]
-    public static partial void EndedApart(this ILogger logger, double step, double end);
+            + "{Loops}.")]
+    public static partial void EndedApart(this ILogger logger, double step, double end, string loops);
 
     [LoggerMessage(
         123,
@@ -412,9 +407,9 @@ internal static partial class LogMessages
         145,
         LogLevel.Warning,
         "This worker's data or their order differ from those of {Peer}. Training continues, but samples may be skipped or labeled "
-            + "inconsistently. " + CausesOfOtherData + " If your script already shards its data, pass divide_data=False. If this is a "
+            + "inconsistently. Likely causes: {Causes}. If your program already shards its data, {OwnData}. If this is a "
             + "new experiment, start it as a new run.")]
-    public static partial void DividesOtherData(this ILogger logger, string peer);
+    public static partial void DividesOtherData(this ILogger logger, string peer, string causes, string ownData);
 
     [LoggerMessage(
         148,

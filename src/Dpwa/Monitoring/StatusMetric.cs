@@ -43,7 +43,7 @@ internal sealed record StatusMetric(
     [
         Counter("dpwa.steps", "{step}", "The number of steps that have started.", s => s.Step),
         Counter("dpwa.samples", "{sample}", "The number of training samples, if it is known.", s => s.Samples),
-        Counter("dpwa.blocked.time", "s", "The total time that UpdateWait has blocked the training.", s => s.BlockedSeconds),
+        Counter("dpwa.blocked.time", "s", "The total time that the ends of steps have blocked the training.", s => s.BlockedSeconds),
         Counter(
             "dpwa.model.replacements",
             "{replacement}",
@@ -59,7 +59,7 @@ internal sealed record StatusMetric(
             "dpwa.exchanges",
             StatusMetricKind.Counter,
             "{exchange}",
-            "The number of UpdateWait calls, by outcome.",
+            "The number of ended steps, by outcome.",
             "dpwa.outcome",
             (s, _) => s.Outcomes.Zip(OutcomeNames.All, (count, name) => new StatusReading(count, name))),
         new(

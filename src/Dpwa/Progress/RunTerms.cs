@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Dpwa.Monitoring;
 using Dpwa.Transport.Wire;
 using static System.FormattableString;
 
@@ -117,10 +118,8 @@ internal readonly record struct RunTerms(DataKind Data, LengthUnit Unit, long Sa
     /// <summary>When several processes pack the samples, each leaves a remainder, so their number changes the size slightly.</summary>
     private string AdviceOnSize(in RunTerms peer)
     {
-        if (Math.Abs(Samples - peer.Samples) > Tolerance * Samples)
-            return "";
-        return ". If the program packs its samples, use the same number of processes (num_proc or dataset_num_proc) on all "
-            + "machines, and a fixed date in the chat template";
+        bool isSlight = Math.Abs(Samples - peer.Samples) <= Tolerance * Samples;
+        return isSlight ? Wording.Current.AdviceOnDataSize : "";
     }
 
     private bool HaveLengthOf(in RunTerms other)

@@ -1,5 +1,6 @@
 using Dpwa.Execution;
 using Dpwa.Membership;
+using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Replication;
 
@@ -82,7 +83,7 @@ internal sealed class TrainingLoop
         {
             throw new InvalidOperationException(
                 $"The loop has yielded {MaxWithoutStep:N0} batches without a step, so it would never end. "
-                + "Call UpdateSend and UpdateWait (in Python: step) for each optimizer step.");
+                + $"Call {Wording.Current.StepCalls} for each optimizer step.");
         }
 
         return true;

@@ -83,7 +83,7 @@ public sealed class DiagnosisTests
 
         Check(
             ("w3", true, Failed("w1", 3,
-                "Use the same model, moving averages (ema=), include and exclude patterns, and method in every worker.")),
+                "Use the same model, moving averages, include and exclude patterns, and method in every worker.")),
             ("w3", true, Failed("w2", 3, "The opposite direction works.")),
             ("w3", true, Failed("w4", 3, "It does respond to this machine, so it may hang intermittently")));
     }

@@ -17,7 +17,8 @@ public sealed class JoinCheckTests : CommandTest
 
         Assert.Equal(1, run.ExitCode);
         Assert.Contains("w2 failed: it never joined the run.", run.OutputText);
-        Assert.Contains("add dpwa.join()", run.OutputText);
+        Assert.Contains("Call DpwaTraining.Join()", run.OutputText);
+        Assert.DoesNotContain("PYTHONPATH", run.OutputText);
     }
 
     [Fact]

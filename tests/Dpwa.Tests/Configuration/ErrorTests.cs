@@ -49,7 +49,7 @@ public sealed class ErrorTests : IDisposable
     [InlineData("transport: shared_memory\nmethod: gosgd", 1, "the method gosgd does not support shared_memory; use 'transport: auto'")]
     [InlineData(
         "topology: hosts\nmethod: sparse", 1,
-        "the method sparse sends to all peers, so it cannot follow a topology or a Rule; remove that")]
+        "the method sparse sends to all peers, so it cannot follow a topology or a custom rule; remove that")]
     [InlineData("max_upload: 0.01", 1, "at this max_upload, transfers would time out; raise timeout_ms to 13108 or more")]
     [InlineData("cluster_key: {}", 1, "cluster_key needs exactly one of file and environment")]
     [InlineData("cluster_key: {file: a}\ntls: b", 1, "tls and cluster_key cannot be combined; remove one of them")]

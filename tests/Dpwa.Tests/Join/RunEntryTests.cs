@@ -43,7 +43,7 @@ public sealed class RunEntryTests
         Assert.True(next.FirstWeights![1] > 200);
         Assert.Equal(isLive ? 2 : 1, fleet.Logs.Of(nameof(LogMessages.DividesOtherData)).Length);
         Assert.Equal(RunOutcome.Completed, next.Result!.Summary.Outcome);
-        Assert.Matches("data differed.*chat template.*PYTHONHASHSEED", $"{next.Result.Summary}");
+        Assert.Matches("data differed.*without a seed.*new Random", $"{next.Result.Summary}");
     }
 
     [Fact]

@@ -26,7 +26,7 @@ public class FailureMessageTests
         [FailureKind.NotFinite] = (request => Snapshot(request, float.NaN), "a NaN or an infinity", "lower its learning rate"),
         [FailureKind.BadState] = (request => Snapshot(request, clock: -1), "reported the clock -1", "Check its loss"),
         [FailureKind.OtherCluster] = (Refusal(RefusalReason.OtherCluster), "belongs to a different cluster", "the same 'cluster'"),
-        [FailureKind.NotAPeer] = (Refusal(RefusalReason.NotAPeer), "does not list this worker as a peer", "with AddPeer"),
+        [FailureKind.NotAPeer] = (Refusal(RefusalReason.NotAPeer), "does not list this worker as a peer", "under 'workers'"),
         [FailureKind.WrongWorker] = (
             Refusal(RefusalReason.WrongWorker), "a different worker is listening at the address of", "same configuration for all workers"),
         [FailureKind.OtherRun] = (Refusal(RefusalReason.OtherRun), "has resumed a different run", "Load checkpoints from the same run"),

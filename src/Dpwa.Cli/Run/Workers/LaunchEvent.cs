@@ -1,5 +1,6 @@
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Run.Machine;
+using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Watch;
 using Dpwa.Ranks;
 using Microsoft.Extensions.Logging;
@@ -70,6 +71,8 @@ internal enum WorkerOutcome
 internal sealed record WorkerResult(string Name, WorkerOutcome Outcome, int ExitCode, int Restarts, TimeSpan Elapsed, string? LogFile)
 {
     public bool IsSuccess => Outcome is WorkerOutcome.Succeeded;
+
+    public ProgramLanguage Language { get; init; } = ProgramLanguage.Unknown;
 
     /// <summary>The report for the relays if the worker's last run is suspended, or has ended and is saved; otherwise, null.</summary>
     public RankAction? RunEnd { get; init; }

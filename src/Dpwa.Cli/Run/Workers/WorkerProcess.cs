@@ -121,6 +121,7 @@ internal sealed class WorkerProcess
             string? remoteSaver = History is { } history ? CommandHistory.In(history)?.RemoteSaver : null;
             return new WorkerResult(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
             {
+                Language = ProgramLanguage.Of(_spec.Command),
                 RunEnd = outcome is WorkerOutcome.Succeeded && (Has(WorkerMark.Saves) || end is RankAction.Suspend) ? end : null,
                 IsRunUnfinished = Has(WorkerMark.Unfinished),
                 HasFailedAsSaver = outcome is WorkerOutcome.Failed && Has(WorkerMark.Saves) && remoteSaver is null,

@@ -11,7 +11,7 @@ internal static class SelectionWarnings
     public static void WarnOf(this ILogger log, TensorSelection selection)
     {
         if (selection.OwnBuffers.Count > 0)
-            log.OwnBuffers(Words.List(selection.OwnBuffers, most: 5), selection.OwnBuffers[0]);
+            log.OwnBuffers(Words.List(selection.OwnBuffers, most: 5), Wording.Current.Include, selection.OwnBuffers[0]);
         if (selection.TrainedAsCopies.Count > 0)
             log.OptimizerTrainsCopies(Words.List(selection.TrainedAsCopies, most: 5));
     }

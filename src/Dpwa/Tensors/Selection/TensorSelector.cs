@@ -1,3 +1,5 @@
+using Dpwa.Monitoring;
+
 namespace Dpwa.Tensors.Selection;
 
 /// <summary>
@@ -22,7 +24,7 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
         if (candidates.Length == 0)
         {
             throw new DpwaConfigurationException([new(null, 0, 0, "The model has no parameters to exchange: there are none, or all are "
-                + "frozen. (The constructor of a TorchSharp module must call RegisterComponents() at its end.)")]);
+                + $"frozen.{Wording.Current.AdviceOnEmptyModel}")]);
         }
 
         ModelTensor[] ownBuffers = [.. tensors.Where(t => t.IsNotableBuffer && RoleOf(t) is null)];

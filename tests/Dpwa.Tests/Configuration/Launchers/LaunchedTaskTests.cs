@@ -200,7 +200,7 @@ public class LaunchedTaskTests
     [InlineData("PMIX_RANK=0", "PMIX_RANK is 0, but the world size is unknown; set DPWA_RANK and DPWA_WORLD_SIZE")]
     [InlineData("HOROVOD_RANK=1 HOROVOD_SIZE=2",
         "this worker has rank 1 and world size 2 (from HOROVOD_RANK), but the addresses of its peers")]
-    [InlineData("RANK=1 WORLD_SIZE=2", "write dpwa.yaml with 'workers' or 'discovery', start them with 'dpwa run' or torchrun")]
+    [InlineData("RANK=1 WORLD_SIZE=2", "write dpwa.yaml with 'workers' or 'discovery', start them with 'dpwa run'")]
     [InlineData("JOB_COMPLETION_INDEX=2", "set DPWA_WORLD_SIZE in the pod template to the Job's 'completions', or to 1")]
     [InlineData("JOB_COMPLETION_INDEX=4 DPWA_WORLD_SIZE=4", "JOB_COMPLETION_INDEX is 4 (zero-based), but DPWA_WORLD_SIZE is 4")]
     [InlineData("JOB_COMPLETION_INDEX=1 DPWA_WORLD_SIZE=4", "give the pod template a 'subdomain' and create a headless Service")]
