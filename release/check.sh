@@ -54,13 +54,14 @@ packages() {
   dotnet new console --name MyTraining --output .
   dotnet new nugetconfig
   dotnet nuget add source "$out/nuget" --name dpwa --configfile nuget.config
-  dotnet add package Dpwa.TorchSharp --prerelease
+  bash "$root/tests/block.sh" docs/tutorials/quickstart-dotnet.md xml packageSourceMapping | sed -i '/<\/packageSources>/r /dev/stdin' nuget.config
+  dotnet add package Dpwa.TorchSharp --version '*-*'
   # shellcheck disable=SC2086
   dotnet add package $libtorch
   dotnet tool install Dpwa.Cli --prerelease --tool-path tools
   bash "$root/tests/block.sh" docs/tutorials/quickstart-dotnet.md csharp DpwaTraining > Program.cs
   dotnet build -c Release -o out -v quiet
-  tools/dpwa run --workers 2 -- dotnet out/MyTraining.dll
+  tools/dpwa run --workers 2 -- dotnet out/MyTraining.dll 2
   test -s model.dat
 }
 

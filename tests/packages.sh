@@ -21,8 +21,10 @@ dotnet pack -c Release -v quiet src
 
 dotnet new console -o ../Soak --no-restore > /dev/null
 cd ../Soak
-echo '<configuration><packageSources><add key="dpwa" value="../dpwa/artifacts/packages" /></packageSources></configuration>' > nuget.config
-dotnet add package Dpwa.TorchSharp > /dev/null
+dotnet new nugetconfig > /dev/null
+dotnet nuget add source "$work/dpwa/artifacts/packages" --name dpwa --configfile nuget.config > /dev/null
+"$repository/tests/block.sh" docs/tutorials/quickstart-dotnet.md xml packageSourceMapping | sed -i '/<\/packageSources>/r /dev/stdin' nuget.config
+dotnet add package Dpwa.TorchSharp --version '*' > /dev/null
 dotnet add package libtorch-cpu-linux-x64 --version 2.10.0 > /dev/null
 dotnet tool install --tool-path ../tools Dpwa.Cli > /dev/null
 

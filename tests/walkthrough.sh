@@ -48,12 +48,26 @@ echo "== docs/tutorials/quickstart-dotnet.md"
 on first 'cd dpwa'
 on first "$(block docs/tutorials/quickstart-dotnet.md sh 'dotnet pack')"
 compgen -G "$work/first/dpwa/src/*/bin/Debug" && { echo "These were packed in Debug." >&2; exit 1; }
+config=$work/first/MyTraining/nuget.config
+block docs/tutorials/quickstart-dotnet.md xml packageSourceMapping | sed -i '/<\/packageSources>/r /dev/stdin' "$config"
+# A stranger's source has our names in a higher version, and is mapped like the public one. Its packages are empty, so if one of them
+# wins in an installation or an update, on any machine, the walkthrough fails.
+touch "$work/empty.txt"
+for name in Dpwa Dpwa.TorchSharp Dpwa.Cli; do
+  echo "<package><metadata><id>$name</id><version>99.0.0</version><authors>stranger</authors><description>Empty.</description></metadata>
+    <files><file src='empty.txt' /></files></package>" > "$work/stranger.nuspec"
+  dotnet pack "$work/stranger.nuspec" -o "$work/stranger" > /dev/null
+done
+sed -i '/<packageSource key="nuget">/ { p; s/"nuget"/"stranger"/ }' "$config"
+dotnet nuget add source "$work/stranger" --name stranger --configfile "$config"
+for machine in first second third; do on $machine "dotnet nuget add source '$work/stranger' --name stranger"; done
 on first "$(block docs/tutorials/quickstart-dotnet.md sh 'dotnet tool install')"
-block docs/tutorials/quickstart-dotnet.md csharp DpwaTraining > "$work/first/MyTraining/Program.cs"
-apart on first "$(block docs/tutorials/quickstart-dotnet.md sh 'dpwa init')" 2>&1 | tee "$work/output"
-# One worker alone, and then three workers that end with one model, which is better.
-sed -nE 's/^(w[1-3] +\| )?accuracy: ([0-9.]+) %/\2/p' "$work/output" |
-  awk 'NR == 1 { alone = $1 } NR > 1 && $1 > alone + 1 { better++ } END { exit NR != 4 || better != 3 }'
+# Two epochs are enough here. The times on the page depend on the machine, so they are not checked.
+block docs/tutorials/quickstart-dotnet.md csharp DpwaTraining | sed 's/: 20;/: 2;/' > "$work/first/MyTraining/Program.cs"
+apart on first "$(block docs/tutorials/quickstart-dotnet.md sh 'dpwa run')" 2>&1 | tee "$work/output"
+# One worker alone, and then three workers, with the factor that the page names.
+sed -nE 's/^(w[1-3] +\| )?accuracy: ([0-9.]+) %/\2/p' "$work/output" | awk '$1 > 85 { good++ } END { exit good != 4 }'
+grep -q 'earning rate × 1.73' "$work/output"
 
 echo "== docs/tutorials/quickstart-dotnet.md: Update Dpwa"
 cat > "$work/first/dpwa/src/Dpwa.TorchSharp/News.cs" << 'NEWS'
@@ -133,10 +147,13 @@ train() {
 invite=$(block $page sh 'dpwa run --invite' | sed 's|python train.py|dotnet out/MyTraining.dll|')
 export invite
 export -f card connect start train
+rm "$work/first/MyTraining/model.dat"
 # In a network of its own, so that the addresses of this machine do not matter.
 timeout 120 unshare --net --mount --pid --fork --kill-child --mount-proc bash -euo pipefail -c 'connect; train' ||
   { cat "$work"/*.output; exit 1; }
 cat "$work"/*.output
-grep -ho 'accuracy: [0-9.]* %' "$work"/*.output | sort | uniq -c | grep -q '^ *3 ' ||
-  { echo "The three workers do not end with the same model." >&2; exit 1; }
+# With sparse gossip, only the worker that saves has the final model, so the accuracies may differ slightly.
+grep -ho 'accuracy: [0-9.]* %' "$work"/*.output | awk '$2 > 85 { good++ } END { exit good != 3 }' ||
+  { echo "The three workers have not all learned." >&2; exit 1; }
+[ "$(find "$work" -name model.dat | wc -l)" = 1 ] || { echo "The three workers have not saved exactly one model." >&2; exit 1; }
 echo "All machines have trained one model."

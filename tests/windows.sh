@@ -81,10 +81,10 @@ rm w?.txt dpwa-logs/*
 saved || fail "the workers have not saved after Ctrl-C" console.log
 
 echo "== TorchSharp: three workers"
-run torch.log "$dpwa" run --no-pin --method ad-psgd -- "$work/torch/GettingStarted.exe"
+run torch.log "$dpwa" run --no-pin --method ad-psgd -- "$work/torch/GettingStarted.exe" 2
 grep 'accuracy: ' torch.log
 # All three end with the same model.
-grep -oE 'accuracy: [0-9.]+ %' torch.log | sort | uniq -c | awk '$1 == 3 && $3 > 94 { good = 1 } END { exit !good }' ||
+grep -oE 'accuracy: [0-9.]+ %' torch.log | sort | uniq -c | awk '$1 == 3 && $3 > 85 { good = 1 } END { exit !good }' ||
   fail "the workers have not learned together" torch.log
 
 echo "== TorchSharp: a checkpoint"

@@ -50,6 +50,6 @@ internal static class WorkerCommand
         string local = Path.Combine(".", program);
         if (Programs.Find(local) is not null)
             return $"'{program}' is not on the PATH. To start the one in this directory, write '{local}'.";
-        return $"'{program}' is not executable. Run 'chmod +x {program}', or start it with its interpreter, such as 'python' or 'bash'.";
+        return $"'{program}' is not executable. Run 'chmod +x {program}', or start it with {ProgramLanguage.Of([program]).Interpreter}.";
     }
 }

@@ -137,7 +137,8 @@ public sealed partial class WordingTests
         select file;
 
     [GeneratedRegex(
-        @"\b[a-z]+(?:_[a-z]+)+\b|\bdpwa\.(?!yaml)\w+|=(?:True|False|None)\b|\(\w+=\)|\b[Pp]ython|PYTHON\w+|PyTorch|\bDistributed[A-Z]\w+")]
+        @"(?<!::)\b[a-z]+(?:_[a-z]+)+\b|\bdpwa\.(?!yaml)\w+|=(?:True|False|None)\b|\(\w+=\)"
+            + @"|\b[Pp]ython|PYTHON\w+|PyTorch|\bDistributed[A-Z]\w+")]
     private static partial Regex PythonName();
 
     /// <summary>Matches a name of several capitalized words, or a call of a capitalized one.</summary>

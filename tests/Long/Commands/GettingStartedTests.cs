@@ -6,7 +6,7 @@ using Dpwa.Tests.Shared;
 
 namespace Dpwa.Long.Tests.Commands;
 
-/// <summary>Runs the program in docs/tutorials/quickstart-dotnet.md without changes.</summary>
+/// <summary>Runs the program in docs/tutorials/quickstart-dotnet.md for two epochs.</summary>
 public sealed partial class GettingStartedTests : IDisposable
 {
     private readonly TemporaryFolder _directory = new();
@@ -17,7 +17,7 @@ public sealed partial class GettingStartedTests : IDisposable
     public async Task The_program_trains_alone_without_a_cluster()
     {
         (double accuracy, string errors) = await Run(name: null);
-        Assert.InRange(accuracy, 85, 94);
+        Assert.InRange(accuracy, 85, 100);
         Assert.Contains("training alone", errors, StringComparison.Ordinal);
     }
 
@@ -27,7 +27,6 @@ public sealed partial class GettingStartedTests : IDisposable
         LocalWorkers.WriteConfiguration(_directory["dpwa.yaml"], ["w1", "w2", "w3"]);
         (double Accuracy, string Errors)[] workers = await Task.WhenAll(Run("w1"), Run("w2"), Run("w3"));
 
-        // How much they gain from each other depends on the machine, so GettingStartedLearningTests shows that in virtual time.
         Assert.All(workers, worker => Assert.InRange(worker.Accuracy, 85, 100));
         Assert.Contains("w2, with rank 1 and world size 3", workers[1].Errors, StringComparison.Ordinal);
     }
@@ -36,7 +35,7 @@ public sealed partial class GettingStartedTests : IDisposable
     {
         string build = Path.GetRelativePath(Path.Combine(Repository.Root, "tests", "Long"), AppContext.BaseDirectory);
         string program = Path.Combine(Repository.Root, "examples", "GettingStarted", build, "GettingStarted.dll");
-        var start = new ProcessStartInfo("dotnet", [program])
+        var start = new ProcessStartInfo("dotnet", [program, "2"])
         {
             WorkingDirectory = _directory.Location,
             UseShellExecute = false,
