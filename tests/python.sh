@@ -9,6 +9,7 @@
 #   bash tests/python.sh --latest             the same tests with the latest releases, without pins
 #   bash tests/python.sh --qlora              the tests that need bitsandbytes
 #   bash tests/python.sh --trainers           the tests that need YOLO, Keras or fastai
+#   bash tests/python.sh --terminal           compares the output of real runs in tmux with its snapshots
 #   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_run.py -k saves
 #
 # Each mode selects its tests by the markers that python/pyproject.toml lists.
@@ -21,7 +22,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 python=$(bash tests/python-environment.sh)
 site=$PWD/artifacts/python
-case ${1-} in --oldest | --latest | --matrix | --qlora | --trainers) site+=${1#-} ;; esac        # they may run beside each other
+case ${1-} in --oldest | --latest | --matrix | --qlora | --trainers | --terminal) site+=${1#-} ;; esac        # they may run beside each other
 export PYTHONPATH=$site OMP_NUM_THREADS=1 DPWA_TEST_FRAMEWORKS=required
 
 build() {
@@ -70,6 +71,13 @@ fi
 if [ "${1-}" = --trainers ]; then
   python=$(bash tests/python-environment.sh requirements-trainers.txt)
   DPWA_TEST_DEVICE=cpu pytest -n 2 python/tests/test_{trainers,yolo}.py "${@:2}"
+  exit
+fi
+if [ "${1-}" = --terminal ]; then
+  [ -n "${CI-}" ] || dotnet build -c Release -v quiet --nologo examples/GettingStarted
+  pytest -n 2 python/tests/terminal_runs.py -k 'not Yolo'
+  python=$(bash tests/python-environment.sh requirements-trainers.txt)
+  pytest -n 2 python/tests/terminal_runs.py -k Yolo
   exit
 fi
 [ $# = 0 ] || exec "$python" -m pytest "$@"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes docs/images/run.svg anew: three Trainers of different speeds under dpwa run, captured from a terminal (tmux). A minute.
+# Makes docs/images/run.svg anew: the README's Trainer on two workers, captured from a terminal (tmux). Half a minute.
 #
 #   bash docs/images/run.sh
 #
@@ -8,16 +8,16 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 terminal=(tmux -u -L "dpwa-picture-$$" -f /dev/null)
 work=$(mktemp -d)
-finish() { (cd "$work" && dpwa stop > /dev/null) || true; "${terminal[@]}" kill-server 2> /dev/null || true; rm -rf "$work"; }
+finish() { (cd "$work" && dpwa stop > /dev/null 2>&1) || true; "${terminal[@]}" kill-server 2> /dev/null || true; rm -rf "$work"; }
 trap finish EXIT
 
-# The example, with a pause that stands for the machine of each worker.
-mkdir -p "$work/examples/pytorch"
-pause='import dpwa, time; model.register_forward_hook(lambda *_: time.sleep((0.01, 0.05, 0.2)[dpwa.worker_info().rank]))'
-sed "s/^trainer.train()/$pause\n&/" examples/pytorch/trainer.py > "$work/examples/pytorch/trainer.py"
-dpwa init --workers 3 --config "$work/dpwa.yaml" > /dev/null
+cp examples/pytorch/trainer.py "$work"
+command="dpwa run --workers 2 trainer.py"
 
-LANG=C.UTF-8 "${terminal[@]}" new-session -d -x 124 -y 30 -c "$work" "dpwa run --no-pin -- python examples/pytorch/trainer.py; sleep 60"
-until "${terminal[@]}" capture-pane -e -p > "$work/screen" && grep -qE '[5-9][0-9]%.* of the run' "$work/screen"; do sleep 0.5; done
-python docs/images/terminal.py "$work/screen" docs/images/run.svg "Three Trainers under dpwa run, with the loss and the progress of the whole run"
+# The variable hides the bars that transformers shows for each file that it writes.
+export LANG=C.UTF-8 HF_HUB_DISABLE_PROGRESS_BARS=1
+"${terminal[@]}" new-session -d -x 140 -y 30 -c "$work" "echo '\$ $command'; $command; touch ended; sleep 60"
+until [ -e "$work/ended" ]; do sleep 0.5; done
+"${terminal[@]}" capture-pane -e -p > "$work/screen"
+python docs/images/terminal.py "$work/screen" docs/images/run.svg "An unchanged Trainer on two workers, from the command to the saved model"
 echo "Wrote docs/images/run.svg."

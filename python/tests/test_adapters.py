@@ -1275,7 +1275,7 @@ class Loading(unittest.TestCase):
         for loaded, warnings in (1, 0), (2, 1):
             mine = filled(nn.Linear(2, 2), 1)
             theirs = filled(nn.Linear(2, 2), 3)
-            with self.assertLogs("dpwa") as logs, Pair(mine, theirs) as pair:
+            with self.assertLogs("dpwa", "DEBUG") as logs, Pair(mine, theirs) as pair:
                 theirs.load_state_dict(filled(nn.Linear(2, 2), loaded).state_dict())
                 filled(mine, 1.5)  # with step(), the first batch comes before the first call
                 pair.w1.update_wait(0)
@@ -1346,35 +1346,42 @@ class Loading(unittest.TestCase):
 
 
 class Messages(unittest.TestCase):
-    def printed(self, setup):
-        """Returns the standard error of a worker that starts from a peer's model."""
-        code = f"""if True:
-            import logging, numpy
-            from dpwa.adapters.numpy import DpwaNumpyAdapter
-            {setup}
-            config = {cluster(settings=DEFAULT + "fetch_probability: 0")!r}
-            first, late = (DpwaNumpyAdapter(numpy.ones(2), name, config) for name in ("w1", "w2"))
-            for _ in range({FAR_AHEAD}):
-                first.step(0)
-            late.update_send()
-            """
-        return subprocess.run(
-            [sys.executable, "-c", code], check=True, capture_output=True, text=True
-        ).stderr
+    EVERY_LEVEL = ["debug", "info", "warning"]
 
-    def test_decisions_are_shown_by_default_and_are_ordinary_records_if_logging_is_configured(self):
-        records = self.printed(
-            "logging.basicConfig(level='INFO', format='%(levelname)s:%(name)s:%(event_name)s %(message)s')"
+    def printed(self, setup, **variables):
+        """Returns the lines on standard error after a message of each level."""
+        code = f"""if True:
+            import logging
+            from dpwa._native.log import LOGGER
+            {setup}
+            for level in {self.EVERY_LEVEL}:
+                getattr(LOGGER, level)("%s!", level)
+            """
+        command = [sys.executable, "-c", code]
+        environment = {**os.environ, **variables}
+        run = subprocess.run(command, env=environment, check=True, capture_output=True, text=True)
+        return run.stderr.splitlines()
+
+    def test_messages_are_shown_by_default_and_are_ordinary_records_if_logging_is_configured(self):
+        self.assertEqual(["dpwa: info!", "dpwa: warning: warning!"], self.printed(""))
+        records = ["DEBUG:dpwa:debug!", "INFO:dpwa:info!", "WARNING:dpwa:warning!"]
+        self.assertEqual(records[1:], self.printed("logging.basicConfig()"))
+        self.assertEqual(records, self.printed("logging.basicConfig(level='DEBUG')"))
+        quiet = "logging.getLogger('dpwa').setLevel('WARNING')"
+        self.assertEqual(["dpwa: warning: warning!"], self.printed(quiet))
+
+    def test_a_launcher_gets_every_message_unless_the_script_has_a_handler_for_dpwa(self):
+        self.assertEqual(
+            ["dpwa: debug: debug!", "dpwa: info!", "dpwa: warning: warning!"],
+            self.printed("logging.basicConfig(level='ERROR')", DPWA_LOGS="dpwa-logs/"),
         )
-        decision = re.search("INFO:dpwa:ModelCopied (.*w1.*)", records)[1]
-        self.assertRegex(records, "INFO:dpwa:Listening .*127.0.0.1")
-        printed = self.printed("")
-        self.assertIn(decision, printed)
-        for listening in re.findall("INFO:dpwa:Listening (.*)", records):
-            # The ports differ.
-            self.assertNotIn(re.sub(r"\d", "", listening), re.sub(r"\d", "", printed))
-        self.assertIn(f"INFO:dpwa:{decision}", self.printed("logging.basicConfig()"))
-        self.assertNotIn(decision, self.printed("logging.getLogger('dpwa').setLevel('WARNING')"))
+        handler = "logging.getLogger('dpwa').addHandler(logging.StreamHandler())"
+        self.assertEqual(["info!", "warning!"], self.printed(handler, DPWA_LOGS="dpwa-logs/"))
+
+    def test_the_messages_of_the_engine_have_the_name_of_their_event(self):
+        with self.assertLogs("dpwa", "DEBUG") as logs, Pair(nn.Linear(2, 2), nn.Linear(2, 2)):
+            pass
+        self.assertIn("Listening", [record.event_name for record in logs.records])
 
 
 if __name__ == "__main__":

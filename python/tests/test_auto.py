@@ -93,7 +93,7 @@ class Unchanged(InFolder):
             (run.returncode, [file.name for file in self.folder.glob("result-*")]),
             run.stdout,
         )
-        self.assertEqual(2, run.stdout.count("The run is complete.\n"), run.stdout)
+        self.assertEqual(2, run.stdout.count("| Done: "), run.stdout)
         self.assertEqual(
             set(range(16, unchanged.SAMPLES)),
             {

@@ -44,10 +44,10 @@ class FrameworkCases:
         # Near the end, a worker helps with what it has not seen the other one read.
         first, second = (set(report["rows"][: 4 * 50]) for report in reports)
         self.assertFalse(first & second)
-        self.assertEqual(1, output.count("Samples: 480 of 480 read"), output)
+        self.assertEqual(1, output.count("; all samples read"), output)
         self.assertEqual(reports[0]["model"], reports[1]["model"])
         self.assert_saved(reports[0])
-        self.assertEqual(1, output.count("Your logs show your own rate"), output)
+        self.assertEqual(1, output.count("learning rate × 2"), output)
         self.assertNotIn("which are now averaged", output)
         self.assertNotIn("firewall", output)
         for report in reports:

@@ -32,7 +32,7 @@ MEMBERS = {
     "ConfigurationError": "",
     "MergeResult": "has_final_model merged missing save summary",
     "RunSummary": "duration loss lr_factor merge_time missing_share outcome planned_samples samples_read samples_read_twice samples_unread "
-    "saved_by saved_to stop_reason stopped_by text unit why_coverage_is_unknown workers",
+    "saved_by saved_to startup_time stop_reason stopped_by text throughput_ratio unit why_coverage_is_unknown workers",
     "WorkerShare": "bytes_sent contribution host idle_time missing_steps name samples steps",
     "OneWayMethod": "name receive requires_common_model reset visit visit_interval",
     "WeightBlock": "add anchor budget index is_outlier length names random rank send_to send_to_all send_to_one set_anchor steps tensor "

@@ -227,9 +227,7 @@ class AccumulationCases:
             f"Recipe: 2[12] steps, run as.*accumulation 2 instead of {WHOLE}",
         )
         self.assertAlmostEqual(1, results[0]["metrics"].loss_since(dpwa.Metrics()), delta=0.2)
-        self.assertIn(
-            "Gradient accumulation: 2 instead of 8", (self.folder / "output0").read_text()
-        )
+        self.assertIn(", accumulation 2 instead of 8, ", (self.folder / "output0").read_text())
 
     def test_one_of_four_workers_moves_the_weights_as_far_as_one_process_and_resumes_alone_with_the_same_split(
         self,
@@ -247,10 +245,7 @@ class AccumulationCases:
         for options in {"divide_accumulation": False}, {"divide_data": False}, {"depends": True}:
             with self.subTest(**options):
                 self.assert_accumulates(WHOLE, self.run_on(2, **options))
-        self.assertRegex(
-            (self.folder / "output0").read_text(),
-            r"keeps the gradient accumulation of 8, because the mod.*divide_accumulation=True",
-        )
+        self.assertRegex((self.folder / "output0").read_text(), r"Method \S+, learning rate")
 
 
 @markers.versions

@@ -56,7 +56,7 @@ def terminate_standby(me, _):
         if getattr(record, "event_name", "") == "StandsBy":
             signal.raise_signal(signal.SIGTERM)
 
-    logging.basicConfig(level=logging.INFO, force=True)
+    logging.basicConfig(level=logging.DEBUG, force=True)
     logging.getLogger("dpwa").addFilter(on_message)
     end_with(me, "ends")
 

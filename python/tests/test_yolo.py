@@ -208,7 +208,7 @@ class OneRun(WithYolo):
     def test_a_worker_whose_peer_never_comes_takes_the_steps_of_one_process(self):
         worker = self.start_relay()("first", self.program(), DPWA_DIVIDE_ACCUMULATION="0")
         self.finish(self.start("alone", *self.program()), worker)
-        self.assertIn("Samples: 1,280 of 1,280 read", self.log("first"))
+        self.assertIn("; all samples read", self.log("first"))
         for key in ("steps", "updates", "on_model_save"):
             self.assertEqual(self.values(key, "alone"), self.values(key), key)
         pairs = zip(self.notes("images"), self.notes("images", "alone"))
@@ -223,7 +223,7 @@ class OneRun(WithYolo):
         self.finish(self.start_workers(self.program(together=["w1", "w2"])))
         self.assert_all_read(at_most=1.3)
         self.assertEqual(EPOCHS, epochs_in(self.run_folder("pc"))[-1])
-        self.assertIn("Gradient accumulation: 2 instead of 4", self.log("pc"))
+        self.assertIn(", accumulation 2 instead of 4, ", self.log("pc"))
         self.assertTrue(self.values("on_fit_epoch_end", "w2"))
         for event in ("on_model_save", "on_train_end", "logger_on_pretrain_routine_start"):
             self.assertEqual(
@@ -388,7 +388,7 @@ class Commands(WithYolo):
             with self.subTest(task):
                 self.model, self.data = shapes.write_task(self.folder / task, task, 96, 16)
                 self.finish(self.start_workers(self.command(f"task={task}"), machine=f"pc-{task}"))
-                self.assertIn("Samples: 192 of 192 read", self.log(f"pc-{task}"))
+                self.assertIn("; all samples read", self.log(f"pc-{task}"))
                 folder = self.run_folder(f"pc-{task}")
                 self.assertEqual(2, epochs_in(folder)[-1])
                 self.assertLessEqual({"results.png", "weights/best.pt"}, files_in(folder))

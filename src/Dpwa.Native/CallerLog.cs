@@ -18,7 +18,7 @@ internal sealed class CallerLog : SingleLogger
     /// <summary>Returns the next message in the format of <c>dpwa_log</c>, or null.</summary>
     public string? Next() => _messages.TryDequeue(out string? message) ? message : null;
 
-    public override bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Information;
+    public override bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Debug;
 
     public override void Log<TState>(
         LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)

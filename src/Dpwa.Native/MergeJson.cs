@@ -32,6 +32,8 @@ internal static class MergeJson
         ["missing_share"] = summary.MissingShare,
         ["merge_time"] = summary.MergeTime.TotalSeconds,
         ["duration"] = summary.Duration.TotalSeconds,
+        ["startup_time"] = summary.StartupTime.TotalSeconds,
+        ["throughput_ratio"] = summary.ThroughputRatio,
         ["loss"] = summary.Loss,
         ["lr_factor"] = summary.LearningRateFactor,
         ["workers"] = new JsonArray([.. summary.Workers.Select(Of)]),

@@ -631,8 +631,8 @@ int32_t dpwa_simulate(dpwa_simulation *simulation, dpwa_point *points);
 
 /* Returns the next log message from any worker in this process, or NULL if there is none. The last 1000 messages are
  * kept. Three fields precede the text, each followed by a space:
- * - The level: 20 (information), 30 (warning) or 40 (error).
- * - The id of the event. Ids from 100 are decisions about the model, which you should show regardless of their level.
+ * - The level: 10 (debug), 20 (information), 30 (warning) or 40 (error). Show all but the debug messages by default.
+ * - The id of the event.
  * - The name of the event, such as PeerFailed. */
 const char *dpwa_log(void);
 

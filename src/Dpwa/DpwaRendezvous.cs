@@ -126,11 +126,11 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
     private static async Task<DpwaRendezvous> EnterAsync(
         JoinRequest request, DpwaOptions settings, Action<string>? show, CancellationToken ct)
     {
-        Action<string> say = WorkerLog.Of(settings).Visible.Rendezvous;
+        Action<string> say = WorkerLog.Of(settings).Rendezvous;
         JoinedRun joined = await JoinedRun.EnterAsync(request, settings, writeConfig: null, say, ct).ConfigureAwait(false);
         try
         {
-            joined.Notes.ForEach(say);
+            joined.Notes.ForEach(note => say(note.Text));
             show?.Invoke(request.Token.Encode());
             await joined.MeetAsync(say, ct).ConfigureAwait(false);
             ct.ThrowIfCancellationRequested();

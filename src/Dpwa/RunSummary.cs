@@ -1,3 +1,4 @@
+using Dpwa.Configuration;
 using Dpwa.FinalMerge;
 
 namespace Dpwa;
@@ -91,7 +92,8 @@ public sealed record WorkerShare(string Name, long Steps, long Samples, Contribu
     public string Host { get; init; } = "";
 
     /// <summary>
-    /// The part of <see cref="RunSummary.Duration"/> outside the worker's training loop: its start, its end and any absence.
+    /// The time between the run's first step and its final model that the worker has spent outside its training loop: a late start,
+    /// any absence, and the end.
     /// </summary>
     public TimeSpan IdleTime { get; init; }
 
@@ -159,6 +161,19 @@ public sealed record RunSummary
     /// </summary>
     public TimeSpan Duration { get; init; }
 
+    /// <summary>The part of <see cref="Duration"/> before the first step of any worker, such as for loading the model and data.</summary>
+    public TimeSpan StartupTime { get; init; }
+
+    /// <summary>
+    /// The samples per second of the run, divided by those that its fastest worker would reach alone. It is null if workers have
+    /// competed for a GPU or for cores, or if the run was too short to measure.
+    /// </summary>
+    /// <remarks>
+    /// Each sample counts once, and the time runs from the first step to the final model. The worker's own rate leaves out the time
+    /// inside Dpwa's calls. The ratio is no speed-up to the same loss, because steps in parallel are worth less than steps in a row.
+    /// </remarks>
+    public double? ThroughputRatio => Sharing.Competitors is [] ? Throughput?.Ratio : null;
+
     /// <summary>The mean training loss of the last 32 or more steps of all workers, or null if it is not known.</summary>
     public double? Loss { get; init; }
 
@@ -182,6 +197,18 @@ public sealed record RunSummary
     /// sizes; or "steps" if it sees no data.
     /// </summary>
     public string Unit { get; init; } = "samples";
+
+    /// <summary>The comparison with the fastest worker; null if the run was too short, or this worker has no final model.</summary>
+    internal Throughput? Throughput { get; init; }
+
+    internal ProcessorSharing Sharing { get; init; } = ProcessorSharing.None;
+
+    /// <summary>Whether the world size is only an upper limit, as with a token, so that it is normal if some ranks never join.</summary>
+    internal bool HasSpareRanks { get; init; }
+
+    /// <summary>The workers that the final model should have included, but does not.</summary>
+    internal IEnumerable<WorkerShare> Missed =>
+        Workers.Where(worker => worker.Contribution == Contribution.Absent ? !HasSpareRanks : worker.IsMissing);
 
     /// <summary>In the saver, its <see cref="MergeResult.RescueFile"/>.</summary>
     internal string? RescueFile { get; init; }
@@ -220,7 +247,7 @@ public sealed record RunSummary
             string[] names = [.. Workers.Where(worker => worker.Contribution == Contribution.Silent).Select(worker => worker.Name)];
             if (names.Length == 0)
                 return null;
-            return $"If only the network has failed, {SummaryText.List(names)} may have finished the run too, and saved a different model.";
+            return $"If only the network has failed, {Words.Workers(names)} may have finished the run too, and saved a different model.";
         }
     }
 
@@ -233,6 +260,8 @@ public sealed record RunSummary
         RunOutcome.Incomplete => !IsLeaving && HasLostOwnData,
         _ => false,
     };
+
+    internal string ModelName => IsFinal ? "the final model" : "the unfinished model";
 
     /// <summary>Whether the run was stopped, for example by a time limit, and a job that loads its checkpoint continues it.</summary>
     internal bool IsSuspended { get; init; }
@@ -255,6 +284,6 @@ public sealed record RunSummary
     private string AtProgress => PlannedSamples == 0 ? "" : FormattableString.Invariant(
         $" at {Math.Floor(100.0 * SamplesRead / PlannedSamples)} % of the planned training");
 
-    /// <summary>Returns the summary as multi-line text, as it appears in the log.</summary>
+    /// <summary>Returns the summary as multi-line text, as <c>dpwa run --verbose</c> prints it.</summary>
     public override string ToString() => string.Join("\n  ", SummaryText.Lines(this));
 }

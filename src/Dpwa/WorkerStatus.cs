@@ -56,6 +56,9 @@ internal sealed record WorkerStatus
     /// <summary>The number of samples that all workers have trained on, or null if the plan does not count samples.</summary>
     public long? RunSamples { get; init; }
 
+    /// <summary>The number of workers that train, as far as this one knows; null if the loop has no plan.</summary>
+    public int? RunWorkers { get; init; }
+
     /// <summary>Whether this worker writes the checkpoints; see <see cref="DpwaConnection.IsMain"/>.</summary>
     public bool IsMain { get; init; }
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from ._native import engine
+from ._native.log import LOGGER
 from ._patches import patch_frameworks
 from ._process import notebook
 from ._process.identity import (
@@ -173,7 +174,7 @@ def _choose_gpu(local_rank: int) -> None:
     torch.cuda.set_device(index)
     # If this GPU already has tensors, the script has selected it itself.
     if not torch.cuda.memory_allocated(index):
-        engine.LOGGER.warning(
+        LOGGER.warning(
             "CUDA was initialized before dpwa.init(), so this worker still sees all %d GPUs. The "
             'device "cuda" now refers to cuda:%d, but Trainer, accelerate and Lightning would put '
             "all workers on GPU 0. Call dpwa.init() before torch.cuda.is_available() and before "

@@ -13,7 +13,7 @@ import torch
 from torch.utils.data import DataLoader
 
 from . import launch
-from ._native.engine import LOGGER, tell
+from ._native.log import LOGGER
 from ._patches.members import replaced
 from ._process import common_seed, identity
 from ._process.options import with_environment
@@ -256,7 +256,7 @@ class Loader:
                 for schedule in self._schedules.all
             )
             level = logging.WARNING if takes_epoch else logging.INFO
-            tell(
+            LOGGER.log(
                 level,
                 "This worker has fallen behind and skips to epoch %d of the run, so your loop's "
                 "epoch counter is now too low. If you pass the epoch to a scheduler or compute "

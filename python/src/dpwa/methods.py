@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Callable
 
 from ._native import abi, engine
 from ._native.callback import Callback
+from ._native.log import LOGGER
 
 if TYPE_CHECKING:
     from numpy import ndarray
@@ -296,7 +297,7 @@ class MethodCallback(Callback[abi.Method]):
         try:
             self.raise_error()
         except Exception:
-            engine.LOGGER.exception(
+            LOGGER.exception(
                 "The method %s failed after this worker's last step.", self._method.name
             )
 

@@ -69,8 +69,8 @@ class WorkerShare:
         bytes_sent: The number of bytes that it has sent in this run, as of its last heartbeat.
             Transfers through shared memory and the overhead of TCP and TLS are not included.
         host: The name of its machine, or ``""`` if that is not known.
-        idle_time: The seconds of the run that it has spent outside its training loop: its start,
-            its end and any absence.
+        idle_time: The seconds between the run's first step and its final model that it has spent
+            outside its training loop: a late start, any absence, and the end.
     """
 
     name: str
@@ -121,6 +121,11 @@ class RunSummary:
         duration: The seconds from the start of the first worker to the final model. Under
             ``dpwa run``, they include the start of the program. After a resume, they include the
             time up to the checkpoint.
+        startup_time: The seconds of ``duration`` before the first step of any worker.
+        throughput_ratio: The samples per second of the run, from its first step to the final model,
+            divided by those that its fastest worker would reach alone. Each sample counts once. It
+            is no speed-up to the same loss. It is ``None`` if workers have competed for a GPU or
+            for cores, or if the run was too short to measure.
         loss: The mean training loss of the last 32 or more steps of all workers, if they report
             one.
         lr_factor: The factor of the learning rate near the end of the run, or ``None`` if Dpwa has
@@ -144,6 +149,8 @@ class RunSummary:
     missing_share: float
     merge_time: float
     duration: float
+    startup_time: float
+    throughput_ratio: float | None
     loss: float | None
     lr_factor: float | None
     workers: tuple[WorkerShare, ...]

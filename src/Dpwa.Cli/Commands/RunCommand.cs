@@ -9,6 +9,7 @@ using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Configuration;
 using Dpwa.Configuration.Launchers;
+using Dpwa.Monitoring;
 using Dpwa.Ranks;
 using Dpwa.Ranks.Client;
 using static Dpwa.Cli.CommonOptions;
@@ -70,6 +71,7 @@ internal sealed class RunCommand : DpwaCommand
         "Time that workers get to shut down before they are killed. [default: 120, or 600 under a scheduler]").AtLeast(0).AtMostADay();
     private readonly Option<bool> _noPin = Flag("--no-pin", "Do not pin each worker to its own CPUs.");
     private readonly Option<bool> _noStagger = Flag("--no-stagger", "Do not let the first worker prepare the data before the others.");
+    private readonly Option<bool> _verbose = Flag("--verbose", "Also show debug messages, every progress bar and the whole summary.");
     private readonly Option<bool> _json = JsonOption("Print one JSON object per line.");
 
     private RunArguments _typed = new(Options: [], Command: [], HasDashes: false);
@@ -92,7 +94,7 @@ internal sealed class RunCommand : DpwaCommand
         AddGroup("Training", _method, _lrFactor, _maxUpload, _anyway);
         AddGroup("Several machines", _joining.All);
         AddGroup("Processes", _detach, _restart, _grace, _noPin, _noStagger);
-        AddGroup("Output", _logs, _json);
+        AddGroup("Output", _logs, _verbose, _json);
         AddOptions([_background, .. _torchrun.Hidden]);
         Validators.Add(result =>
         {
@@ -178,8 +180,8 @@ internal sealed class RunCommand : DpwaCommand
             {
                 // Machines may use different commands, for example for their batch sizes, so this is not an error.
                 string earlier = TokenArgument.Redact(Invitation.Format(joined.Saved.Record.Command));
-                joined.Notes.Add($"The command differs from the one used earlier ({earlier}), but the "
-                    + "run is the same. For a new experiment, choose a new name with --run.");
+                joined.Notes.Add(MessageLine.Warning($"The command differs from the one used earlier ({earlier}), but the "
+                    + "run is the same. For a new experiment, choose a new name with --run."));
             }
 
             return joined;
@@ -221,7 +223,8 @@ internal sealed class RunCommand : DpwaCommand
             RestartDelay: arguments.GetValue(_restart) == OnFailure ? FirstRestartDelay : null,
             Staggers: !arguments.GetValue(_noStagger) && Environment.GetEnvironmentVariable("DPWA_STAGGER") is not "0",
             InBackground: arguments.GetValue(_background),
-            PrintsJson: arguments.GetValue(_json));
+            PrintsJson: arguments.GetValue(_json),
+            IsVerbose: arguments.GetValue(_verbose));
     }
 
     /// <summary>Returns the worker that a scheduler has assigned to this process; null if there is no scheduler.</summary>

@@ -7,6 +7,7 @@ internal sealed class Ansi(bool isOn)
 {
     public const string Red = "31";
     public const string Green = "32";
+    public const string Yellow = "33";
     public const string Bold = "1";
     public const string Dim = "2";
     public const string Reset = "\e[0m";

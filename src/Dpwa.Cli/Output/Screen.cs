@@ -12,6 +12,9 @@ internal static class Screen
 
     public static TableBorder Border => Console.IsOutputRedirected ? TableBorder.Ascii2 : TableBorder.Rounded;
 
+    /// <summary>The width of the terminal; null if standard output is redirected, or the terminal does not tell.</summary>
+    public static int? Columns => !Console.IsOutputRedirected && Console.WindowWidth is > 0 and var width ? width : null;
+
     /// <summary>Returns a console for standard output. Redirected output has no width, so its lines are not wrapped.</summary>
     public static IAnsiConsole Create()
     {

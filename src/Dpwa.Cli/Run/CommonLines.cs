@@ -1,4 +1,5 @@
 using Dpwa.Cli.Run.Workers;
+using Dpwa.Monitoring;
 
 namespace Dpwa.Cli.Run;
 
@@ -36,6 +37,9 @@ internal sealed class CommonLines
         else _repeating.Remove(worker);
         return isRepeated;
     }
+
+    /// <summary>Returns true if one of Dpwa's own messages only repeats that of another worker; otherwise, false.</summary>
+    public bool IsRepeated(string worker, MessageLine message) => Count(worker, $"{message}");
 
     private static bool BeginsStackTrace(string text) =>
         text.Contains("Traceback (most recent", StringComparison.Ordinal) || text.StartsWith("Unhandled ", StringComparison.Ordinal);

@@ -60,6 +60,9 @@ internal sealed class RunDirectory : IDisposable
 
     public string SupervisorLog => Path.Combine(Location, "dpwa-run.log");
 
+    /// <summary>The log with the launcher's own messages and the whole summary.</summary>
+    public string LauncherLog => Path.Combine(Location, "launcher.log");
+
     /// <summary>The path of the configuration that this run writes if the user's has no list of workers.</summary>
     public string TemporaryConfig => Path.GetFullPath((_state ?? _logs).PathOf(ConfigName));
 
@@ -160,7 +163,11 @@ internal sealed class RunDirectory : IDisposable
     public IReadOnlyList<string> WorkerLogs(IReadOnlyList<string> workers)
     {
         // Some file systems ignore case.
-        var taken = new HashSet<string>(StringComparer.OrdinalIgnoreCase) { Path.GetFileNameWithoutExtension(SupervisorLog) };
+        var taken = new HashSet<string>(StringComparer.OrdinalIgnoreCase)
+        {
+            Path.GetFileNameWithoutExtension(SupervisorLog),
+            Path.GetFileNameWithoutExtension(LauncherLog),
+        };
         return [.. workers.Select(Log)];
 
         string Log(string worker, int index)

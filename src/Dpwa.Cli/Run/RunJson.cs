@@ -1,6 +1,7 @@
 using System.Text.Json.Nodes;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Workers;
+using Dpwa.Monitoring;
 
 namespace Dpwa.Cli.Run;
 
@@ -25,7 +26,7 @@ internal static class RunJson
         {
             ["config"] = plan.Config,
             ["workers"] = Json.Array(plan.Workers.Select(worker => worker.Name)),
-            ["notes"] = Json.Array(plan.Notes),
+            ["notes"] = Json.Array(plan.Notes.Select(note => note.Text)),
         }),
         RunInvites invites => (Information, "invitation", invites.Invitation.ToJson()),
         Notice notice => (Json.Word(notice.Level)!, notice.Name, new() { ["text"] = notice.Text }),
@@ -38,7 +39,7 @@ internal static class RunJson
             ["cpus"] = started.Cpus?.ToString(),
             ["restarts"] = started.Restarts,
         }),
-        WorkerOutput output => (output.IsError ? Warning : Information, "output", Describe(output)),
+        WorkerOutput output => (LevelOf(output), "output", Describe(output)),
         WorkerExited exited => (exited.Outcome is WorkerOutcome.Succeeded or WorkerOutcome.Stopped ? Information : Error, "exited", new()
         {
             ["worker"] = exited.Worker,
@@ -49,10 +50,16 @@ internal static class RunJson
         {
             ["success"] = results.All(result => result.IsSuccess),
             ["workers"] = Json.Array(results.Select(Describe)),
-            ["summaries"] = Json.Array(finished.Summaries),
+            ["summaries"] = Json.Array(finished.Summaries.Select(LaunchMessages.WholeSummary)),
         }),
         _ => (Information, what.GetType().Name, []),
     };
+
+    private static string LevelOf(WorkerOutput output)
+    {
+        if (MessageLine.Parse(output.Text) is { } message) return Json.Word(message.Level)!;
+        return output.IsError ? Warning : Information;
+    }
 
     private static JsonObject Describe(WorkerOutput output)
     {

@@ -5,6 +5,7 @@ using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Configuration;
 using Dpwa.Configuration.Launchers;
+using Dpwa.Monitoring;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
 
@@ -50,7 +51,7 @@ internal sealed record RunRequest(
 /// </remarks>
 /// <param name="Config">The full path of the configuration.</param>
 /// <param name="Workers">The workers to start, in the order of the configuration.</param>
-internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers, IReadOnlyList<string> Notes)
+internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers, IReadOnlyList<MessageLine> Notes)
 {
     public const string DefaultConfig = "dpwa.yaml";
 
@@ -66,7 +67,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     public static async Task<RunPlan> MakeAsync(RunRequest request, RunDirectory directory, CancellationToken ct)
     {
         request = request with { Command = WorkerCommand.Resolve(request.Command, request.PrefersExecutable) };
-        List<string> notes = directory.Note is null ? [] : [directory.Note];
+        List<MessageLine> notes = directory.Note is null ? [] : [MessageLine.Information(directory.Note)];
         if (request.Launched is { } launched) return UnderScheduler(request, launched, directory, notes);
 
         string file = FindConfig(request, directory, notes);
@@ -86,7 +87,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         IReadOnlyList<CpuSet> cpus = Affinity.Own().ShareOut(machineWorkers.Length);
         GpuList gpus = request.Gpus;
         gpus.Check(machineWorkers.Length, request.GpusPerWorker, request.Command);
-        if (gpus.Describe(machineWorkers.Length, request.GpusPerWorker) is { } shared) notes.Add(shared);
+        if (gpus.Describe(machineWorkers.Length, request.GpusPerWorker) is { } use) notes.Add(NoteOnGpus(use, gpus));
 
         string[] names = [.. WorkerNames.AllWorkers(options).Select(worker => worker.Name)];
         IReadOnlyList<string> logs = directory.WorkerLogs(names);
@@ -127,7 +128,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     /// Plans a single worker for a process that a scheduler has started. The scheduler's CPUs and limits stay in
     /// effect.
     /// </summary>
-    private static RunPlan UnderScheduler(RunRequest request, WorkerInfo launched, RunDirectory directory, List<string> notes)
+    private static RunPlan UnderScheduler(RunRequest request, WorkerInfo launched, RunDirectory directory, List<MessageLine> notes)
     {
         DpwaOptions options = request.Overrides.ApplyTo(launched.Options);
         // A worker that trains alone listens on any port, but 'dpwa status' has to know it.
@@ -136,7 +137,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         options.Validate();
         string config = directory.WriteConfig(options);
         directory.UseConfig(config);
-        notes.Add($"{launched.Description}. Monitor the run with 'dpwa top'.");
+        notes.Add(MessageLine.Debug($"{launched.Description}. Monitor the run with 'dpwa top'."));
 
         string? gpu = GpusUnderScheduler(request, launched, notes);
         int? threads = Affinity.ThreadsUnderScheduler(Math.Max(1, launched.LocalCount))
@@ -145,8 +146,12 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         return new RunPlan(config, [worker with { LogFile = directory.WorkerLogs([launched.Name])[0] }], notes);
     }
 
+    /// <summary>Without any GPU, the note says that an option is ignored.</summary>
+    private static MessageLine NoteOnGpus(string text, GpuList gpus) =>
+        gpus.Devices.Count == 0 ? MessageLine.Warning(text) : MessageLine.Debug(text);
+
     /// <summary>Returns the GPUs of a scheduler's task; null if there is nothing to choose from.</summary>
-    private static string? GpusUnderScheduler(RunRequest request, WorkerInfo launched, List<string> notes)
+    private static string? GpusUnderScheduler(RunRequest request, WorkerInfo launched, List<MessageLine> notes)
     {
         GpuList gpus = request.Gpus;
         int count = gpus.Devices.Count;
@@ -155,10 +160,10 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
         // A scheduler shows a task either its own GPUs, or those of all tasks on the machine.
         bool areOwn = count == perWorker && Environment.GetEnvironmentVariable(GpuList.Variable) is not null;
         gpus.Check(areOwn ? 1 : Math.Max(launched.LocalCount, launched.LocalRank + 1), perWorker, request.Command);
-        if (count == 0 && gpus.Describe(workers: 1, perWorker) is { } none) notes.Add(none);
+        if (count == 0 && gpus.Describe(workers: 1, perWorker) is { } none) notes.Add(NoteOnGpus(none, gpus));
         if (count <= 1) return null;
         string? own = gpus.For(launched.LocalRank, perWorker);
-        notes.Add($"This worker uses {(perWorker > 1 ? "GPUs" : "GPU")} {own} of {count}.");
+        notes.Add(MessageLine.Debug($"This worker uses {(perWorker > 1 ? "GPUs" : "GPU")} {own} of {count}."));
         return own;
     }
 
@@ -196,7 +201,7 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
     }
 
     /// <summary>Returns a configuration that has workers. If the user has none, or only settings, it is generated.</summary>
-    private static string FindConfig(RunRequest request, RunDirectory directory, List<string> notes)
+    private static string FindConfig(RunRequest request, RunDirectory directory, List<MessageLine> notes)
     {
         string? config = request.Config ?? directory.JoinedConfig ?? (File.Exists(DefaultConfig) ? DefaultConfig : null);
         if (request.Workers is not { } count)
@@ -213,12 +218,12 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
             .Select(rank => new WorkerAddress(WorkerNames.NameOf(rank), "127.0.0.1", first + rank));
         string source = config is null ? "the default settings" : $"the settings in {config}";
         if (request.Overrides != default) source = $"your command-line options and otherwise {source}";
-        notes.Add($"This run uses {source}, with {Screen.Plural(count, "local worker")}: {directory.ConfigCopy}");
+        notes.Add(MessageLine.Debug($"This run uses {source}, with {Screen.Plural(count, "local worker")}: {directory.ConfigCopy}"));
         return directory.WriteConfig(settings with { Workers = [.. workers] });
     }
 
     private static async Task<WorkerAddress[]> ChooseWorkersAsync(
-        RunRequest request, string config, DpwaOptions options, List<string> notes, CancellationToken ct)
+        RunRequest request, string config, DpwaOptions options, List<MessageLine> notes, CancellationToken ct)
     {
         if (request.Names.Count > 0)
         {
@@ -249,9 +254,12 @@ internal sealed record RunPlan(string Config, IReadOnlyList<WorkerSpec> Workers,
 
         string otherNames = Screen.Names([.. others.Select(worker => worker.Name)]);
         if (others.Count > 0)
-            notes.Add($"{others.Count} of {all} workers belong to other machines and are not started here: {otherNames}.");
+            notes.Add(MessageLine.Debug($"{others.Count} of {all} workers belong to other machines: {otherNames}."));
         if (unknown.Count > 0)
-            notes.Add($"{unknown.Count} of {all} workers are not started because their hosts are unknown: {unknownHosts}.");
+        {
+            notes.Add(MessageLine.Warning($"{unknown.Count} of {all} workers are not started because their hosts are unknown: "
+                + $"{unknownHosts}."));
+        }
 
         int count = request.Workers ?? local.Count;
         if (count <= local.Count) return [.. local.Take(count)];

@@ -13,10 +13,10 @@ namespace Dpwa.Cli.Run;
 /// <param name="Staggers">Whether the first worker prepares the data before the others.</param>
 /// <param name="InBackground">Whether this process was started by <c>--detach</c>, and must let go of its terminal.</param>
 internal sealed record SupervisorOptions(
-    TimeSpan Grace, bool IsUnderScheduler, TimeSpan? RestartDelay, bool Staggers, bool InBackground, bool PrintsJson)
+    TimeSpan Grace, bool IsUnderScheduler, TimeSpan? RestartDelay, bool Staggers, bool InBackground, bool PrintsJson, bool IsVerbose)
 {
     /// <summary>Creates a printer of events for this process's present standard output.</summary>
-    public Action<LaunchEvent> NewOutput() => PrintsJson ? RunJson.Show : new RunText().Show;
+    public Action<LaunchEvent> NewOutput() => PrintsJson ? RunJson.Show : new RunText(IsVerbose).Show;
 }
 
 /// <summary>
@@ -47,7 +47,8 @@ internal sealed class RunSupervisor(
         plan = plan with { Workers = [.. plan.Workers.Select(worker => worker with { AppendsToLog = continuesRun })] };
 
         using var claims = new WorkerClaims(plan);
-        using WorkerGroup group = await CreateGroupAsync(plan, claims, ct);
+        await using var log = new LauncherLog(directory.LauncherLog, continuesRun);
+        using WorkerGroup group = await CreateGroupAsync(plan, claims, log, ct);
         using CancellationTokenRegistration marking = group.Stopping.Register(directory.MarkStopping);
         using var signals = new StopSignals(group);
         if (Invitation is not null) Show(new RunInvites(Invitation));
@@ -75,11 +76,12 @@ internal sealed class RunSupervisor(
         return !hasStarted;
     }
 
-    private async Task<WorkerGroup> CreateGroupAsync(RunPlan plan, WorkerClaims claims, CancellationToken ct)
+    private async Task<WorkerGroup> CreateGroupAsync(RunPlan plan, WorkerClaims claims, LauncherLog log, CancellationToken ct)
     {
         bool isFirstOnMachine = directory.JoinedConfig is null && request.Launched is not { LocalRank: > 0 };
-        return new(plan.Workers, Show)
+        return new WorkerGroup(plan.Workers, LogAndShow)
         {
+            Logs = plan.Workers is [{ LogFile: { } only }] ? only : directory.Location + Path.DirectorySeparatorChar,
             First = isFirstOnMachine ? plan.Workers[0].Name : null,
             StartsRun = await StartsRunAsync(plan, ct),
             Staggers = options.Staggers,
@@ -94,6 +96,12 @@ internal sealed class RunSupervisor(
             Reports = directory.Record.Reports,
             Histories = OpenHistories(),
         };
+
+        void LogAndShow(LaunchEvent what)
+        {
+            log.Add(what);
+            Show(what);
+        }
     }
 
     /// <summary>With a token, the next launch on this machine restarts the same command, so the histories outlast this one.</summary>

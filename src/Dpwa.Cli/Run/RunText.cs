@@ -1,34 +1,33 @@
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cli.Watch;
+using Dpwa.Configuration;
+using Dpwa.Monitoring;
 using Microsoft.Extensions.Logging;
 using Spectre.Console;
 
 namespace Dpwa.Cli.Run;
 
 /// <summary>
-/// Prints the events of a run as text. Each line starts with the name of its source, and a table of results and the run's
-/// summary follow at the end. On a terminal, progress bars stay in place below the lines.
+/// Prints the events of a run as text. The programs' lines start with the name of their worker. Dpwa's own messages start with
+/// <c>dpwa</c>, whether they come from the launcher or from a worker, and appear once. On a terminal, a progress bar stays in place
+/// below the lines.
 /// </summary>
 /// <remarks>
-/// The bars form a footer, which is erased before each line and drawn again after it. A file or a pipe cannot be redrawn,
-/// so there the bars are printed as ordinary lines once a minute. The class is not thread-safe: while workers run, only the
+/// The bar is a footer, which is erased before each line and drawn again after it. A file or a pipe cannot be redrawn,
+/// so there it is printed as an ordinary line once a minute. The class is not thread-safe: while workers run, only the
 /// thread of the <see cref="WorkerGroup"/>'s event queue calls <see cref="Show"/>.
 /// </remarks>
-internal sealed class RunText
+/// <param name="isVerbose">true to show debug messages too, and the programs' bars beside that of the run.</param>
+internal sealed class RunText(bool isVerbose = false)
 {
     private const string LauncherName = "dpwa";
     private const int Utf8CodePage = 65001;
-    private const int BarLength = 20;
 
-    private const string FailedAsSaver = "But the program has failed after the training. If no worker has saved the model, run the same "
-        + "command again. With 'dpwa relay --keep', that takes no training step.";
+    /// <summary>The columns that the text beside the bar of the run usually needs.</summary>
+    private const int ProgressTextWidth = 63;
 
-    private static string NeverJoined(WorkerResult worker) => $"""
-        A program that never joins the run trains a model of its own in each worker, and they may have overwritten each other's files.
-        {worker.Language.HowToJoin}
-        If the command does not train, or starts the program in a container, set {WorkerGroup.RequireJoinVariable}=0.
-        """;
+    private const int MaxBarLength = 30;
 
     /// <summary>How often the state of a bar becomes a line, where it cannot be drawn in place.</summary>
     private static readonly TimeSpan BarInterval = TimeSpan.FromMinutes(1);
@@ -38,7 +37,7 @@ internal sealed class RunText
     private readonly Dictionary<string, int> _indexes = new(StringComparer.Ordinal);
     private readonly char _separator = !Console.IsOutputRedirected && Console.OutputEncoding.CodePage == Utf8CodePage ? '│' : '|';
 
-    /// <summary>The current lines of the progress bars, by worker and output stream.</summary>
+    /// <summary>The current lines of the programs' progress bars, by worker and output stream.</summary>
     private readonly SortedDictionary<(int Index, bool IsError), string[]> _bars = [];
 
     private readonly Dictionary<string, DateTimeOffset> _barShownAt = new(StringComparer.Ordinal);
@@ -53,16 +52,24 @@ internal sealed class RunText
     /// <summary>The last known progress, which remains when the workers no longer report any.</summary>
     private RunProgress? _lastProgress;
 
+    /// <summary>Whether a worker has announced the plan, so that the start-up is over.</summary>
+    private bool _hasWorkerSpoken;
+
     private bool _isFinished;
     private int _nameWidth = LauncherName.Length;
+
+    /// <summary>A program's bar may count only its own worker's steps, or one epoch, so it would disagree with that of the run.</summary>
+    private bool ShowsProgramBars => isVerbose || _progress is not { Done: < 1 };
+
+    /// <summary>The columns behind the name and the separator; unlimited for a file or a pipe.</summary>
+    private int TextWidth => Screen.Columns is { } columns ? columns - _nameWidth - " | ".Length : int.MaxValue;
 
     public void Show(LaunchEvent what)
     {
         switch (what)
         {
             case WorkerBars bars:
-                _bars[(_indexes.GetValueOrDefault(bars.Worker), bars.IsError)] = [.. bars.Bars.Select(bar => Line(bars.Worker, bar))];
-                if (_footer is null) ShowIfDue(bars);
+                ShowBars(bars);
                 break;
             case RunProgressed progressed:
                 _progress = progressed.Progress;
@@ -76,7 +83,7 @@ internal sealed class RunText
         }
 
         _isFinished |= what is GroupFinished or RunDetached;
-        if (!_isFinished) _footer?.Draw([.. _bars.Values.SelectMany(lines => lines), .. ProgressLines()]);
+        if (!_isFinished) _footer?.Draw(FooterLines());
     }
 
     private void Print(LaunchEvent what)
@@ -86,87 +93,64 @@ internal sealed class RunText
             case RunPlanned { Plan: var plan }:
                 foreach (WorkerSpec worker in plan.Workers) _indexes[worker.Name] = _indexes.Count;
                 _nameWidth = Math.Max(LauncherName.Length, plan.Workers.Max(worker => worker.Name.Length));
-                foreach (string note in plan.Notes) Say(note);
                 break;
             case RunDetached { Directory: var directory }:
-                int supervisor = directory.Record.Supervisor.Id;
-                Say($"The run continues in the background with {Screen.Plural(_indexes.Count, "worker")} (supervisor pid {supervisor}).");
-                Say($"Follow its output:  {(OperatingSystem.IsWindows() ? "Get-Content -Wait" : "tail -f")} {directory.SupervisorLog}");
-                Say($"Stop it:            dpwa stop{RunDirectory.StopOption(directory.Location)}");
+                PrintDetached(directory);
                 break;
             case RunInvites invites:
                 invites.Invitation.Print();
                 Console.Out.WriteLine();
                 break;
             case WorkerOutput output:
-                // A line that overwrites a bar counts as a bar at first, so it may have been shown as one.
-                bool isShown = _shownBars.GetValueOrDefault(output.Worker)?.Remove(output.Text) is true;
-                bool isRepeated = _common.IsRepeated(output);
-                if (!isRepeated && !isShown) Write(output);
+                PrintOutput(output);
                 break;
             case GroupFinished finished:
-                PrintEnd(finished);
-                break;
-            case Notice notice:
-                foreach (string line in notice.Text.Split('\n')) Say(line.TrimEnd(), isError: notice.Level is LogLevel.Error);
-                break;
-            case WorkerStarted started:
-                Say(Describe(started));
-                break;
-            case WorkerExited(var worker, var exitCode, var outcome):
-                string result = outcome is WorkerOutcome.Killed ? "was killed" : Describe(outcome, exitCode);
-                Say($"{worker} {result}.", isError: outcome is not (WorkerOutcome.Succeeded or WorkerOutcome.Stopped));
+                PrintResults(finished);
                 break;
         }
+
+        foreach (MessageLine message in LaunchMessages.Of(what)) Say(message);
     }
 
-    private void PrintEnd(GroupFinished finished)
+    private void PrintDetached(RunDirectory directory)
     {
-        // The summary has a table of all workers, to which that of the local processes adds nothing if all went well.
-        bool hasSummary = finished.Summaries.Count > 0;
-        bool wentWell = finished.Results.All(result => result.Outcome == WorkerOutcome.Succeeded && result.Restarts == 0);
-        if (!hasSummary || !wentWell) Summarize(finished.Results);
+        int supervisor = directory.Record.Supervisor.Id;
+        WriteOwn($"The run continues in the background with {Screen.Plural(_indexes.Count, "worker")} (supervisor pid {supervisor}).");
+        WriteOwn($"Follow its output:  {(OperatingSystem.IsWindows() ? "Get-Content -Wait" : "tail -f")} {directory.SupervisorLog}");
+        WriteOwn($"Stop it:            dpwa stop{RunDirectory.StopOption(directory.Location)}");
+    }
 
-        if (hasSummary)
+    private void PrintOutput(WorkerOutput output)
+    {
+        if (MessageLine.Parse(output.Text) is { } message)
         {
-            foreach (string line in finished.Summaries.SelectMany(text => text.Split('\n'))) Console.Out.WriteLine(_out.Foreign(line));
-        }
-        else if (_lastProgress is { Done: > 0 and < 1 } last)
-        {
-            Console.Out.WriteLine($"This machine's workers ended at about {last.Percent} of the run, without a final merge. "
-                + "They could not pass their last updates on.");
+            message = message.About(output.Worker);
+            if (message.Level is LogLevel.Debug)
+            {
+                Say(message with { Text = $"[{output.Worker}] {message.Text}" });
+                return;
+            }
+
+            _hasWorkerSpoken = true;
+            if (!_common.IsRepeated(output.Worker, message)) Say(message);
+            return;
         }
 
-        if (finished.Results.Any(result => result.HasFailedAsSaver)) Console.Out.WriteLine(FailedAsSaver);
-        if (finished.Results.FirstOrDefault(result => result.Outcome is WorkerOutcome.NeverJoined) is { } alone)
-            Console.Out.WriteLine(NeverJoined(alone));
-        if (finished.Results.Select(result => result.FailedAfterRemoteSaver).FirstOrDefault(name => name is not null) is { } saver)
-            Console.Out.WriteLine(_out.Foreign(FailedAfterRemoteSave(saver)));
+        // A line that overwrites a bar counts as a bar at first, so it may have been shown as one.
+        bool isShown = _shownBars.GetValueOrDefault(output.Worker)?.Remove(output.Text) is true;
+        bool isRepeated = _common.IsRepeated(output);
+        if (!isRepeated && !isShown) Write(output);
     }
 
-    private static string FailedAfterRemoteSave(string saver) =>
-        $"The command has failed after a program whose model only {saver} has saved, on its own machine. If the next program loads that "
-        + "model, save it to a folder that all machines share.";
-
-    private static string Describe(WorkerStarted started)
+    private void PrintResults(GroupFinished finished)
     {
-        if (started.Restarts > 0) return $"{started.Worker} started again (pid {started.ProcessId}, restart {started.Restarts}).";
-        if (started.Cpus is not { } cpus) return $"{started.Worker} started (pid {started.ProcessId}).";
-        string noun = cpus.Count == 1 ? "CPU" : "CPUs";
-        return $"{started.Worker} started (pid {started.ProcessId}, {noun} {cpus}).";
+        if (!LaunchMessages.WentWell(finished)) PrintTable(finished.Results);
+        if (finished.Summaries.Count > 0 || _lastProgress is not { Done: > 0 and < 1 } last) return;
+        Say(MessageLine.Warning($"This machine's workers ended at about {last.Percent} of the run, without a final merge. "
+            + "They could not pass their last updates on."));
     }
 
-    private static string Describe(WorkerOutcome outcome, int exitCode) => outcome switch
-    {
-        WorkerOutcome.Succeeded => "finished",
-        WorkerOutcome.Stopped => "stopped",
-        WorkerOutcome.Killed => "killed",
-        WorkerOutcome.RanTwoPrograms => "failed: it ran two programs at once",
-        WorkerOutcome.NeverJoined => "failed: it never joined the run",
-        _ => $"failed: {ExitCodes.Describe(exitCode)}",
-    };
-
-    private void Summarize(IReadOnlyList<WorkerResult> results)
+    private void PrintTable(IReadOnlyList<WorkerResult> results)
     {
         Table table = new Table().Border(_separator == '│' ? TableBorder.Rounded : TableBorder.Ascii2);
         table.AddColumn("worker").AddColumn("result");
@@ -176,7 +160,7 @@ internal sealed class RunText
             Color colour = result.Outcome is WorkerOutcome.Succeeded or WorkerOutcome.Stopped ? Color.Green : Color.Red;
             table.AddRow(
                 new Text(result.Name),
-                new Text(Describe(result.Outcome, result.ExitCode), colour),
+                new Text(LaunchMessages.Describe(result.Outcome, result.ExitCode), colour),
                 new Text($"{result.Restarts}"),
                 new Text(Numbers.Duration(result.Elapsed)),
                 new Text(result.LogFile ?? ""));
@@ -185,18 +169,22 @@ internal sealed class RunText
         Screen.Create().Write(table);
     }
 
-    private void ShowIfDue(WorkerBars bars)
+    private void ShowBars(WorkerBars bars)
     {
-        if (!TryTakeTurn(bars.Worker, bars.Time)) return;
-        _shownBars[bars.Worker] = [.. bars.Bars];
-        foreach (string bar in bars.Bars) Write(new WorkerOutput(bars.Worker, bar, bars.IsError));
+        // One of Dpwa's messages has overwritten a bar, and will follow as a line.
+        string[] texts = [.. bars.Bars.Where(bar => MessageLine.Parse(bar) is null)];
+        _bars[(_indexes.GetValueOrDefault(bars.Worker), bars.IsError)] = [.. texts.Select(bar => Line(bars.Worker, bar))];
+        if (_footer is not null || !ShowsProgramBars || !TryTakeTurn(bars.Worker, bars.Time)) return;
+
+        _shownBars[bars.Worker] = [.. texts];
+        foreach (string bar in texts) Write(new WorkerOutput(bars.Worker, bar, bars.IsError));
     }
 
     private void ShowIfDue(RunProgressed progressed)
     {
-        if (progressed.Progress is not { } progress) return;
+        if (progressed.Progress is not { Done: < 1 } progress) return;
         if (!TryTakeTurn(LauncherName, progressed.Time)) return;
-        Say($"{progress.Percent} of the run{DetailsOf(progress)}");
+        WriteOwn($"{progress.Percent} of the run{progress.Details}");
     }
 
     /// <summary>Returns true at most once per <see cref="BarInterval"/> for a source, and not during its first one.</summary>
@@ -208,19 +196,28 @@ internal sealed class RunText
         return true;
     }
 
-    private string[] ProgressLines()
+    private string[] FooterLines()
     {
-        if (_progress is not { } progress) return [];
-        int filled = (int)(progress.Done * BarLength);
+        string[] programBars = ShowsProgramBars ? [.. _bars.Values.SelectMany(lines => lines)] : [];
+        if (_progress is { Done: < 1 } progress) return [.. programBars, OwnLine(BarOf(progress))];
+        if (programBars.Length > 0) return programBars;
+
+        // Imports and data can take minutes, and so can the final merge on a slow link.
+        if (_progress is not null) return [OwnLine(_out.Colour("Finishing...", Ansi.Dim))];
+        bool isStarting = _indexes.Count > 0 && !_hasWorkerSpoken && _lastProgress is null;
+        return isStarting ? [OwnLine(_out.Colour("Waiting for the first step...", Ansi.Dim))] : [];
+    }
+
+    private string BarOf(RunProgress progress)
+    {
+        int length = Math.Clamp(TextWidth - ProgressTextWidth, 0, MaxBarLength);
+        int filled = (int)(progress.Done * length);
         bool isUnicode = _separator == '│';
         char done = isUnicode ? '━' : '#';
         char left = isUnicode ? '─' : '-';
-        string bar = _out.Colour(new(done, filled), Ansi.Bold) + _out.Colour(new(left, BarLength - filled), Ansi.Dim);
-        string text = $"{_out.Colour(progress.Percent, Ansi.Bold)} of the run{DetailsOf(progress)}";
-        return [$"{_out.Colour(LauncherName.PadRight(_nameWidth), Ansi.Dim)} {_separator} {bar}  {text}"];
+        string bar = _out.Colour(new(done, filled), Ansi.Bold) + _out.Colour(new(left, length - filled), Ansi.Dim);
+        return $"{bar} {_out.Colour(progress.Percent, Ansi.Bold)}{progress.Details}";
     }
-
-    private string DetailsOf(RunProgress progress) => progress.Beside(_bars.Values.SelectMany(lines => lines)).Details;
 
     private string Line(string worker, string text, bool isError = false)
     {
@@ -232,10 +229,31 @@ internal sealed class RunText
     private void Write(WorkerOutput output) =>
         (output.IsError ? Console.Error : Console.Out).WriteLine(Line(output.Worker, output.Text, output.IsError));
 
-    private void Say(string text, bool isError = false)
+    private void Say(MessageLine message)
     {
-        string name = _out.Colour(LauncherName.PadRight(_nameWidth), Ansi.Dim);
-        string message = _out.Colour(text, isError ? Ansi.Red : Ansi.Dim);
-        Console.Out.WriteLine($"{name} {_separator} {message}");
+        if (message.Level is LogLevel.Debug && !isVerbose) return;
+
+        string text = WithRelativePaths(message.Text);
+        if (message.Level is LogLevel.Warning) text = $"Warning: {text}";
+        string? colour = message.Level switch
+        {
+            LogLevel.Debug => Ansi.Dim,
+            LogLevel.Information => null,
+            LogLevel.Warning => Ansi.Yellow,
+            _ => Ansi.Red,
+        };
+        foreach (string row in WordWrap.Rows(text, TextWidth)) WriteOwn(colour is null ? _out.Foreign(row) : _out.Colour(row, colour));
     }
+
+    /// <summary>The paths in the workers' messages are absolute, because other machines see them too.</summary>
+    private static string WithRelativePaths(string text)
+    {
+        if (WorkingDirectory.OrEmpty is not [_, ..] folder) return text;
+        char separator = Path.DirectorySeparatorChar;
+        return text.Replace($" {folder}{separator}", $" .{separator}", StringComparison.Ordinal);
+    }
+
+    private void WriteOwn(string text) => Console.Out.WriteLine(OwnLine(text));
+
+    private string OwnLine(string text) => $"{_out.Colour(LauncherName.PadRight(_nameWidth), Ansi.Bold)} {_separator} {text}";
 }

@@ -1,3 +1,4 @@
+using Dpwa.Cli.Output;
 using Spectre.Console;
 
 namespace Dpwa.Cli.Watch;
@@ -12,9 +13,6 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
 
     private const int ShortestBar = 10;
 
-    /// <summary>The percentage points by which a program's bar may be ahead, because the launcher asks only from time to time.</summary>
-    private const int MaxBarLead = 10;
-
     /// <summary>The recent loss of all workers, or null.</summary>
     public double? Loss { get; init; }
 
@@ -24,12 +22,16 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
     /// <summary>The samples per second of all workers together, or null.</summary>
     public double? SamplesPerSecond { get; init; }
 
-    /// <summary>The loss, the throughput and the time left, as far as they are known, each after a comma.</summary>
+    /// <summary>The number of workers that train, or null.</summary>
+    public int? Workers { get; init; }
+
+    /// <summary>The workers, the loss, the throughput and the time left, as far as they are known, each after a comma.</summary>
     public string Details
     {
         get
         {
             string text = "";
+            if (Workers is { } workers) text += $", {Screen.Plural(workers, "worker")}";
             if (Loss is { } loss) text += $", loss {loss:G4}";
             if (SamplesPerSecond is { } rate) text += rate < 10 ? $", {rate:0.0#} samples/s" : $", {rate:N0} samples/s";
             if (TimeLeft is { } time) text += $", {time}";
@@ -57,11 +59,13 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
         WorkerStatus[] planned = [.. workers.Where(worker => worker.Progress is not null).OrderByDescending(worker => worker.Progress)];
         if (planned is not [{ Progress: { } done }, ..]) return null;
         WorkerStatus? trainer = Array.Find(planned, worker => worker is { Phase: WorkerPhase.Training, SecondsLeft: not null });
-        return new(done, done < 1 ? trainer?.SecondsLeft : null) { Loss = planned[0].RunLoss, Samples = planned[0].RunSamples };
+        return new(done, done < 1 ? trainer?.SecondsLeft : null)
+        {
+            Workers = trainer?.RunWorkers,
+            Loss = planned[0].RunLoss,
+            Samples = planned[0].RunSamples,
+        };
     }
-
-    /// <summary>Leaves out the time if a program's tqdm bar shows about the same progress, and so has its own estimate.</summary>
-    public RunProgress Beside(IEnumerable<string> bars) => bars.Any(ShowsSameProgress) ? this with { SecondsLeft = null } : this;
 
     /// <summary>Returns a line with a bar of this length, and the text. A bar that is too short to read is left out.</summary>
     public Markup Line(int length)
@@ -73,13 +77,5 @@ internal sealed record RunProgress(double Done, double? SecondsLeft)
         // The two parts differ in thickness too, for terminals without colours.
         int filled = (int)(Done * length);
         return new($"[aqua]{new string('━', filled)}[/][dim]{new string('─', length - filled)}[/]  {text}");
-    }
-
-    /// <summary>Compares this progress with a tqdm bar, such as <c>Epoch 1:  42%|####      | 42/100</c>.</summary>
-    private bool ShowsSameProgress(string bar)
-    {
-        if (bar.Split("%|") is not [var head, _]) return false;
-        if (!int.TryParse(head.Split(' ')[^1], out int percent)) return false;
-        return Math.Abs(percent - 100 * Done) <= MaxBarLead;
     }
 }

@@ -34,6 +34,18 @@ internal static partial class Words
         return names.Count > most ? $"{shown} and {names.Count - most} more" : shown;
     }
 
+    /// <summary>Returns the names of a few workers, and the number of the others.</summary>
+    public static string Workers(IReadOnlyCollection<string> names) => List(names, most: 8);
+
+    /// <summary>Returns a duration such as <c>0.4 s</c>, <c>59 s</c> or <c>7 min 51 s</c>.</summary>
+    public static string Duration(TimeSpan time) => time switch
+    {
+        { TotalSeconds: < 10 } => FormattableString.Invariant($"{time.TotalSeconds:0.0} s"),
+        { TotalMinutes: < 1 } => $"{time.Seconds} s",
+        { TotalHours: < 1 } => $"{time.Minutes} min {time.Seconds} s",
+        _ => $"{(long)time.TotalHours} h {time.Minutes} min",
+    };
+
     /// <summary>
     /// Returns <c>; did you mean 'clock'?</c> if a known name is near; otherwise <c>; expected: clock, loss</c>.
     /// </summary>

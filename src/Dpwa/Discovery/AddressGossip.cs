@@ -176,7 +176,7 @@ internal sealed class AddressGossip(WorkerContext context, ITransport transport)
             foreach (PeerRecord peer in ChoosePeers())
                 context.RunInBackground(() => AskAsync(peer));
             if (FailureToMeet is { } failure && context.Now > LongSearch && context.Peers.Count > 0)
-                context.Log.Visible.Once("no members")?.DiscoveryFailed("gossip", $"{failure.Text}. It will keep trying");
+                context.Log.Once("no members")?.DiscoveryFailed("gossip", $"{failure.Text}. It will keep trying");
             await context.PauseAsync(NextPause()).ConfigureAwait(false);
         }
     }

@@ -100,7 +100,7 @@ internal sealed class Contributor(
             if (codec.TrySplit(request, body) is not { } blocks)
             {
                 IsMalformed = true;
-                context.Log.Visible.MergeRejectsMalformed(Name);
+                context.Log.MergeRejectsMalformed(Name);
                 return false;
             }
 

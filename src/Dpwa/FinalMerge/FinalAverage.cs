@@ -1,3 +1,4 @@
+using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
@@ -133,7 +134,7 @@ internal sealed class FinalAverage(
         CommitResult? commit = model is null ? null : transfer.Commit(model, new ExchangePlan(ExchangeAction.AdoptFinal), evidence);
         if (commit is not { IsApplied: true })
         {
-            context.Log.Visible.MergeCannotCopy(better.Name);
+            context.Log.MergeCannotCopy(better.Name);
             _ownerVerdicts[better.Peer.Id] = Contribution.Silent;
             return;
         }
@@ -155,7 +156,7 @@ internal sealed class FinalAverage(
         if (peers is [] && _formerResidual is null)
             return !context.IsClosing && mayWrite();
         if (own.Residual is not null && Array.FindAll(peers, peer => !peer.SendsResidual) is [_, ..] dense)
-            context.Log.Visible.MergeNeedsWeights(NamesOf(dense));
+            context.Log.MergeNeedsWeights(NamesOf(dense));
 
         // With sparse gossip, the mean overwrites the anchor, which changes in place anyway. With other methods, peers
         // may still be reading the last snapshot, so the mean needs memory of its own.
@@ -233,7 +234,7 @@ internal sealed class FinalAverage(
         return ledger;
     }
 
-    private static string NamesOf(Contributor[] peers) => SummaryText.List([.. peers.Select(peer => peer.Name)]);
+    private static string NamesOf(Contributor[] peers) => Words.Workers([.. peers.Select(peer => peer.Name)]);
 
     /// <summary>A peer whose model replaces this worker's, and the verdict on the model that it replaces.</summary>
     private sealed record Replacement(Contributor Source, Contribution Reason);

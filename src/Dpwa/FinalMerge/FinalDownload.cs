@@ -80,6 +80,6 @@ internal sealed class FinalDownload(
         }
 
         Rejected = final.Id;
-        context.Log.Visible.MergeRejects(context.NameOf(model.Info.Sender), DecisionLog.Times(result.TimesUsual));
+        context.Log.MergeRejects(context.NameOf(model.Info.Sender), DecisionLog.Times(result.TimesUsual));
     }
 }

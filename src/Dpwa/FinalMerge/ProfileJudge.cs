@@ -31,7 +31,7 @@ internal sealed class ProfileJudge(
     {
         ModelProfile own = saver.Profile!;
         ModelProfile theirs = peer.Profile!;
-        WorkerLog log = context.Log.Visible;
+        WorkerLog log = context.Log;
         peer.SendsResidual = ShareAnchor(saver, theirs) && !NeedsWeights(own.Ledger, theirs.Ledger);
         ExchangeAction action = Reconciler.Decide(own.History, theirs.History with { SendsResidual = peer.SendsResidual }, Situation);
         OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info) with { Majority = Votes(theirs) - Votes(own) };
@@ -75,7 +75,7 @@ internal sealed class ProfileJudge(
     {
         ModelProfile own = saver.Profile!;
         ModelProfile theirs = peer.Profile!;
-        WorkerLog log = context.Log.Visible;
+        WorkerLog log = context.Log;
         if (action == ExchangeAction.Adopt && ShareAnchor(saver, theirs))
             log.MergeStartsFromPeer(peer.Name);
         else

@@ -227,7 +227,7 @@ internal sealed class RunEnd(
             {
                 if (!MayEndWithOwnWeights(announcement))
                     return false;
-                context.Log.Visible.FinalModelNotDelivered();
+                context.Log.FinalModelNotDelivered();
             }
         }
 

@@ -2,6 +2,7 @@ using Dpwa.Execution;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
+using Microsoft.Extensions.Logging;
 
 namespace Dpwa.FinalMerge;
 
@@ -32,6 +33,9 @@ internal sealed class Saving(
 
     /// <summary>The file names of the saves so far.</summary>
     private readonly List<string> _names = [];
+
+    /// <summary>The level at which saves are logged. It is lower under a launcher, whose summary names the path.</summary>
+    public LogLevel LevelOfSaves { get; init; } = LogLevel.Information;
 
     /// <summary>The key by which all workers recognize the current save.</summary>
     private uint _save;
@@ -150,7 +154,7 @@ internal sealed class Saving(
             return Returns;
         if (Has(Ended))
             return 0;
-        context.Log.Visible.SaverLostAfterSave(Saver.Worker);
+        context.Log.SaverLostAfterSave(Saver.Worker);
         return 1;
     }
 
@@ -179,13 +183,13 @@ internal sealed class Saving(
             chosen = file.Claim(path, written, end.Result!.Id);
             shown = Path.GetFullPath(chosen);
             if (chosen != path)
-                context.Log.Visible.SavesBeside(path, chosen);
+                context.Log.SavesBeside(path, chosen);
             else if (context.Peers.Count > 0)
-                context.Log.Visible.SavesTo(shown);
+                context.Log.SavesTo(LevelOfSaves, shown);
         }
 
         if (!View.Self.HoldsModel)
-            context.Log.Visible.SavesOwnWeights();
+            context.Log.SavesOwnWeights();
         Publish(shown, _save);
         Confirmed?.Invoke();
         return chosen;
@@ -257,13 +261,13 @@ internal sealed class Saving(
             RunStage stage = end.Apply(EndEvent.SaveIsDue, view);
             if (stage == RunStage.Saver)
             {
-                context.Log.Visible.StepsInAsSaver();
+                context.Log.StepsInAsSaver();
                 continue;
             }
 
             if (IsLate())
             {
-                context.Log.Visible.SaverIsLate(saver.Name, timeout.TotalMinutes);
+                context.Log.SaverIsLate(saver.Name, timeout.TotalMinutes);
                 end.GiveUpOn(saver);
                 continue;
             }

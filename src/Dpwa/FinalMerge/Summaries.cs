@@ -57,17 +57,20 @@ internal static class Summaries
     /// <param name="ledger">The ledger of this worker's model.</param>
     /// <param name="final">The final model; null if this worker has ended without one.</param>
     /// <param name="endedBy">The saver, if the run has ended without this worker.</param>
-    /// <param name="duration">The age of the run.</param>
+    /// <param name="totals">The times of the run, and its loss.</param>
     public static RunSummary Of(
-        MembershipSnapshot members, IEnumerable<string> names, Ledger ledger, FinalModel? final, string? endedBy, TimeSpan duration)
+        MembershipSnapshot members, IEnumerable<string> names, Ledger ledger, FinalModel? final, string? endedBy, FinalTotals totals)
     {
+        WorkerEntry[] trainers = [.. members.All.Where(entry => entry.HasStepped).OrderBy(entry => entry.Rank)];
+        TimeSpan startup = StartupOf(trainers, totals);
+        TimeSpan training = totals.Duration - startup;
         (long planned, long read) = final?.Samples ?? SamplesIn(members, ledger);
         WorkerShare[] workers =
         [
             .. members.All.UnionBy(names.Select(name => new WorkerEntry(name, int.MaxValue)), entry => entry.Id)
                 .OrderBy(entry => entry.Rank)
                 .ThenBy(entry => entry.Name, StringComparer.Ordinal)
-                .Select(entry => RowOf(entry, ShareOf(entry, final), duration)),
+                .Select(entry => RowOf(entry, ShareOf(entry, final), training)),
         ];
         RunOutcome outcome = OutcomeOf(members, ledger, final, endedBy);
         return new RunSummary
@@ -81,11 +84,28 @@ internal static class Summaries
             MissingShare = final?.MissingShare ?? 0,
             SamplesReadTwice = Math.Max(0, workers.Sum(worker => worker.Samples) - read),
             Workers = workers,
-            Duration = duration,
+            Duration = totals.Duration,
+            StartupTime = startup,
+            MergeTime = totals.MergeTime,
+            Loss = double.IsFinite(totals.Loss) ? totals.Loss : null,
+            Throughput = final is null ? null : Throughput.Of(trainers, read, startup, training, totals.MergeTime),
+            Sharing = ProcessorSharing.Among(trainers),
             SavedBy = endedBy,
             HasLostFinalModel = members.All.Any(peer => peer.Announced is { Id.IsComplete: true }),
             HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.IsMissing),
         };
+    }
+
+    /// <summary>Returns the age of the run at its first step.</summary>
+    private static TimeSpan StartupOf(WorkerEntry[] trainers, FinalTotals totals)
+    {
+        if (trainers is [])
+            return totals.Duration;
+
+        // A worker that has resumed from an older checkpoint knows its training time, but not when that began.
+        TimeSpan latest = totals.Duration - trainers.Max(entry => entry.Time.Total);
+        TimeSpan reported = trainers.Min(entry => entry.FirstStepAge) ?? latest;
+        return TimeSpan.FromTicks(Math.Max(0, Math.Min(reported.Ticks, latest.Ticks)));
     }
 
     private static RunOutcome OutcomeOf(MembershipSnapshot members, Ledger ledger, FinalModel? final, string? endedBy)
@@ -116,13 +136,13 @@ internal static class Summaries
         return share;
     }
 
-    private static WorkerShare RowOf(WorkerEntry entry, FinalShare share, TimeSpan duration) =>
+    private static WorkerShare RowOf(WorkerEntry entry, FinalShare share, TimeSpan training) =>
         new(entry.Name, Math.Max(entry.Steps, share.MissingSteps), entry.Samples, share.Contribution)
         {
             MissingSteps = share.MissingSteps,
             Ranks = entry.Ranks,
             Host = entry.Host,
-            IdleTime = duration > entry.TrainingTime ? duration - entry.TrainingTime : TimeSpan.Zero,
+            IdleTime = training > entry.Time.Total ? training - entry.Time.Total : TimeSpan.Zero,
             BytesSent = entry.BytesSent,
         };
 

@@ -4,15 +4,10 @@ using static System.FormattableString;
 
 namespace Dpwa.FinalMerge;
 
-/// <summary>Formats a <see cref="RunSummary"/> for people.</summary>
+/// <summary>Formats a whole <see cref="RunSummary"/>, with a table. By default, users see only its <see cref="LastLines"/>.</summary>
 internal static class SummaryText
 {
     private const int MaxRows = 16;
-    private const int MaxNames = 8;
-
-    // A smaller loss of updates is not worth a line.
-    private const double MinMissingShare = 0.01;
-    private const double MinMissingSteps = 20;
 
     public static IEnumerable<string> Lines(RunSummary run)
     {
@@ -27,8 +22,10 @@ internal static class SummaryText
             yield return row;
         if (joined.Length > MaxRows)
             yield return Invariant($"and {joined.Length - MaxRows:N0} more workers");
+        if (HaveSameHost(joined))
+            yield return "Sent leaves out the shared memory that workers on one machine may use.";
         if (joined.Length < run.Workers.Count)
-            yield return $"{List([.. run.Workers.Except(joined).Select(worker => worker.Name)])} never joined.";
+            yield return $"{Words.Workers([.. run.Workers.Except(joined).Select(worker => worker.Name)])} never joined.";
 
         // After a resume, the counts of the workers can add up to less than the total.
         long unattributed = run.SamplesRead - joined.Sum(worker => worker.Samples);
@@ -36,49 +33,30 @@ internal static class SummaryText
             yield return Samples(run, knowsRepeats: unattributed <= 0);
         if (unattributed > 0 && joined.Length <= MaxRows)
             yield return Invariant($"The total also includes {unattributed:N0} {unit} from before the run was resumed or a worker exited.");
-        if (run.MissingShare >= MinMissingShare && run.MissingShare * joined.Sum(worker => worker.Steps) > MinMissingSteps)
-            yield return Invariant($"The model lacks about {100 * run.MissingShare:0} % of the updates.");
-        if (run.HasMixedData)
-            yield return $"Warning: the workers' data differed, so check the model. Likely causes: {Wording.Current.CausesOfOtherData}.";
         if (run.Recipe is not null)
             yield return $"Recipe: {run.Recipe}";
         if (run.Loss is { } loss)
             yield return Invariant($"Training loss: {loss:G4} in the last steps");
-        yield return $"Time: {Time(run.Duration)}, of which the final merge took {Time(run.MergeTime)}";
-        foreach (string line in WhereModelIs(run, joined))
-            yield return line;
+        yield return $"Time: {Words.Duration(run.Duration)}, of which the start-up took {Words.Duration(run.StartupTime)}, "
+            + $"and the final merge took {Words.Duration(run.MergeTime)}";
+        if (LastLines.Gain(run) is { } gain)
+            yield return gain;
+        foreach (string warning in LastLines.Warnings(run))
+            yield return $"Warning: {warning}";
+        foreach (MessageLine line in LastLines.WhereModelIs(run))
+            yield return line.Text;
     }
 
-    private static IEnumerable<string> WhereModelIs(RunSummary run, WorkerShare[] joined)
+    /// <summary>Returns the summary in one line, for a worker that does not report the whole of it.</summary>
+    public static string Briefly(RunSummary run)
     {
-        // Most programs save with their framework's functions, of which Dpwa learns nothing.
-        string host = Array.Find(joined, worker => worker.Name == run.SavedBy)?.Host is [_, ..] name ? $" on {name}" : "";
-        if (run.SavedTo is not null)
-            yield return $"{run.SavedBy} has saved {TheModel(run)} to {run.SavedTo}";
-        else if (run.HaveSavesFailed)
-            yield return $"Warning: every attempt to save {TheModel(run)} has failed.";
-        else if (run.SavedBy is not null)
-            yield return $"{run.SavedBy}{host} has passed {TheModel(run)} to its program.";
-        if (run.RescueFile is not null && run.HaveSavesFailed)
-            yield return $"Its weights are in the rescue file {run.RescueFile}";
-        else if (run.RescueFile is not null)
-            yield return $"If that has saved it, you can delete the copy in {run.RescueFile}";
-        if (run.SilenceWarning is { } warning)
-            yield return warning;
-    }
-
-    /// <summary>Returns the summary in one line, for a worker that does not print the whole of it.</summary>
-    public static string Briefly(RunSummary run, string[] missed)
-    {
-        string text = $"{run.Headline} {run.SavedBy} saves {TheModel(run)}";
-        if (missed.Length > 0)
-            text += $", without the last weights of {List(missed)}";
+        if (run.Outcome is RunOutcome.Left or RunOutcome.AlreadyEnded)
+            return run.Headline;
+        string text = $"{run.Headline} {run.SavedBy} saves {run.ModelName}";
+        if (run.Missed.Any())
+            text += $", without the last weights of {Words.Workers([.. run.Missed.Select(worker => worker.Name)])}";
         return $"{text}. {run.SilenceWarning}".TrimEnd();
     }
-
-    public static string List(string[] names) => Words.List(names, MaxNames);
-
-    private static string TheModel(RunSummary run) => run.IsFinal ? "the final model" : "the unfinished model";
 
     private static string Samples(RunSummary run, bool knowsRepeats)
     {
@@ -96,8 +74,7 @@ internal static class SummaryText
         string text = Invariant($"{Heading(run.Unit)}: {done} read, {unread:N0} unread");
         if (!knowsRepeats)
             return text;
-        string cause = run.SamplesReadTwice > 0 ? " (overlap between workers, or lost work)" : "";
-        return Invariant($"{text}, {run.SamplesReadTwice:N0} read twice{cause}");
+        return Invariant($"{text}, {run.SamplesReadTwice:N0} read twice");
     }
 
     /// <summary>If there are many workers, those that are missing in the result are listed first. Empty columns are left out.</summary>
@@ -116,7 +93,7 @@ internal static class SummaryText
         if (hasSamples)
             AddColumn(Heading(unit), worker => Invariant($"{worker.Samples:N0}"));
         AddColumn("Share", worker => Invariant($"{100 * WorkOf(worker) / allWork:0} %"));
-        AddColumn("Idle", worker => Time(worker.IdleTime));
+        AddColumn("Idle", worker => Words.Duration(worker.IdleTime));
         AddColumn("Sent", worker => Size(worker.BytesSent));
         AddColumn("Contribution", worker => InWords(worker.Contribution), isText: true);
         return Enumerable.Range(0, 1 + listed.Length)
@@ -134,16 +111,12 @@ internal static class SummaryText
         }
     }
 
+    private static bool HaveSameHost(WorkerShare[] workers) =>
+        workers.Where(worker => worker.Host is not "").CountBy(worker => worker.Host).Any(host => host.Value > 1);
+
     private static string Heading(string unit) => unit == "batches" ? "Batches" : "Samples";
 
     private static string Size(long bytes) => bytes < 1e9 ? Invariant($"{bytes / 1e6:0.0} MB") : Invariant($"{bytes / 1e9:N1} GB");
-
-    private static string Time(TimeSpan time) => time switch
-    {
-        { TotalMinutes: < 1 } => Invariant($"{time.TotalSeconds:0.0} s"),
-        { TotalHours: < 1 } => $"{time.Minutes} min {time.Seconds} s",
-        _ => $"{(long)time.TotalHours} h {time.Minutes} min",
-    };
 
     private static string InWords(Contribution contribution) => contribution switch
     {

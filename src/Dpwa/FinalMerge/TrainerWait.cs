@@ -117,7 +117,7 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
 
     private void Report(MergeView view)
     {
-        WorkerLog log = context.Log.Visible;
+        WorkerLog log = context.Log;
         WorkerEntry[] unheard = [.. view.Members.Gone.Where(peer => peer.Status == MemberStatus.Suspect).Union(view.WithoutRoute)];
         foreach (WorkerEntry peer in unheard)
             log.Once("silent", peer.Name)?.WaitsForSilent(peer.Name, "final merge", context.Options.OutageTimeout.TotalSeconds);

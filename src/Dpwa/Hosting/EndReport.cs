@@ -6,6 +6,7 @@ using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Replication;
 using Dpwa.Training;
+using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Hosting;
 
@@ -30,12 +31,11 @@ internal sealed class EndReport(
         FinalTotals totals = end.Result?.Totals
             ?? new FinalTotals(heartbeats.History.Age, TimeSpan.Zero, loop.Progress.RecentLoss ?? double.NaN);
         Ledger ledger = history.LiveLedger(new Ledger());
-        RunSummary summary = Summaries.Of(members, context.Peers.Names, ledger, end.Result, endedBy, totals.Duration) with
+        RunSummary summary = Summaries.Of(members, context.Peers.Names, ledger, end.Result, endedBy, totals) with
         {
             HasMixedData = data.HaveDiffered(members),
             WhyCoverageIsUnknown = data.WhyCoverageIsUnknown(members, ledger.Plan.Terms.Data),
-            MergeTime = totals.MergeTime,
-            Loss = double.IsFinite(totals.Loss) ? totals.Loss : null,
+            HasSpareRanks = context.Options.HasToken,
             Unit = loop.Plan.Unit,
             IsLeaving = end.Request.IsLeaving,
         };
@@ -50,41 +50,48 @@ internal sealed class EndReport(
         };
     }
 
-    /// <summary>Logs the summary, in whole or as one line, and warns if the run has not ended as it should.</summary>
-    public void Log(RunSummary summary, bool isWhole)
+    /// <summary>Logs how the run has ended. Workers often share a terminal, so only the launcher or else the saver reports it.</summary>
+    public void Log(RunSummary summary, bool launcherPrints, bool isSaver)
     {
-        WorkerLog log = context.Log.Visible;
         if (end.Result is not null)
             WarnOfUndiscoveredWorkers(summary.Workers.Count);
         if (loop.Plan.Request is null)
             WarnIfPeersTrainedLonger();
 
-        string[] missed = [.. summary.Workers.Where(IsMissed).Select(one => one.Name)];
-        string text = isWhole ? $"{summary}" : SummaryText.Briefly(summary, missed);
-        if (summary.Outcome is not (RunOutcome.Completed or RunOutcome.Finished) || missed is not [])
-            log.RunEndedShort(text);
-        else if (summary.Workers.Count > 1)
-            log.RunEnded(text);
+        bool hasEndedWell = summary.Outcome is RunOutcome.Completed or RunOutcome.Finished && !summary.Missed.Any();
+        if (hasEndedWell && summary.Workers.Count == 1)
+            return;
+
+        if (isSaver && !launcherPrints)
+        {
+            foreach (MessageLine line in LastLines.Of(summary))
+                Log(line);
+            return;
+        }
+
+        // The other workers of a run that went wrong may each have a terminal of their own.
+        LogLevel level = hasEndedWell || launcherPrints ? LogLevel.Debug : LogLevel.Warning;
+        Log(new MessageLine(level, SummaryText.Briefly(summary)));
     }
 
-    private bool IsMissed(WorkerShare share)
+    private void Log(MessageLine line)
     {
-        // With a token, the world size is only an upper limit, so it is normal that some ranks never join.
-        if (share.Contribution == Contribution.Absent)
-            return !context.Options.HasToken;
-        return share.IsMissing;
+        if (line.Level == LogLevel.Warning)
+            context.Log.RunEndedShort(line.Text);
+        else
+            context.Log.RunEnded(line.Level, line.Text);
     }
 
     private void WarnOfUndiscoveredWorkers(int found)
     {
         if (context.Options.Discovery is { Workers: { } expected } discovery && found < expected)
-            context.Log.Visible.MergeWithoutUnknown(found, expected, $"{discovery}");
+            context.Log.MergeWithoutUnknown(found, expected, $"{discovery}");
     }
 
     private void WarnIfPeersTrainedLonger()
     {
         double clock = history.Version.Clock;
         if (_clockAtFinish >= MinStepsApart && clock - _clockAtFinish > Math.Max(MinStepsApart, MinShareApart * clock))
-            context.Log.Visible.Once("ended apart")?.EndedApart(_clockAtFinish, clock, Wording.Current.SharedLoops);
+            context.Log.Once("ended apart")?.EndedApart(_clockAtFinish, clock, Wording.Current.SharedLoops);
     }
 }

@@ -4,6 +4,7 @@ using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Training;
+using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Hosting;
 
@@ -98,11 +99,10 @@ internal sealed class EndedRun
     /// <summary>Passes the summary to the launcher and to the log. A suspended run leaves a marker for the next job.</summary>
     public void Report()
     {
-        // Workers often share a terminal, so only the launcher prints the whole summary, or else the saver.
         RunSummary summary = Result.Summary;
         bool launcherPrints = TryTellLauncher();
         TellProgram();
-        _report.Log(summary, isWhole: Saving is null || (Result.Saves && !launcherPrints));
+        _report.Log(summary, launcherPrints, isSaver: Result.Saves);
         if (summary.IsSuspended && _start.Shard.WorldSize > 1)
             _watch.MarkSuspended(Saving!.Saver.Worker);
     }
@@ -198,7 +198,10 @@ internal sealed class EndedRun
         uint run = _context.Options.HasToken ? (uint)NameHash.Of(_context.Options.Scope) + _heartbeats.Id.Number : _heartbeats.Id.Value;
         var file = new ResultFile(
             _context.Name, run, HasMetNobody(), MayAnotherModelFollow, pause: () => Block(static () => false, RunEnd.ShortPause));
-        return new Saving(_context, _heartbeats, End, file, Block);
+        return new Saving(_context, _heartbeats, End, file, Block)
+        {
+            LevelOfSaves = _start.Launcher is null ? LogLevel.Information : LogLevel.Debug,
+        };
     }
 
     /// <summary>Returns true if peers may have finished and saved the run without this worker's knowledge.</summary>
@@ -237,7 +240,7 @@ internal sealed class EndedRun
         Result.HaveSavesFailed = true;
         NoteRescueFile(Result.RescueFile ?? _rescue.TrySaveSharedState());
         if (Result.RescueFile is { } path)
-            _context.Log.Visible.RescuesUnsavedModel(path);
+            _context.Log.RescuesUnsavedModel(path);
     }
 
     /// <summary>Lets the command's next program begin another training, unless this worker has only left, as after a preemption.</summary>

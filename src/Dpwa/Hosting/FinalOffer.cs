@@ -17,8 +17,12 @@ internal sealed class FinalOffer(
     private static readonly TimeSpan MaxStall = TimeSpan.FromMinutes(1);
 
     private volatile FinalModel? _final;
+    /// <summary>The time after which the user is told why the worker has not exited yet.</summary>
+    private static readonly TimeSpan LongUpload = TimeSpan.FromSeconds(15);
+
     private volatile bool _isInterrupted;
     private TimeSpan? _progressedAt;
+    private TimeSpan? _awaitedSince;
 
     /// <summary>The description of the result; null if there is none, or it has been withdrawn.</summary>
     public FinalModel? Model => _final;
@@ -46,6 +50,7 @@ internal sealed class FinalOffer(
         _isInterrupted = !isFinal;
         _final = final;
         _progressedAt = null;
+        _awaitedSince = null;
         server.Returned = null;
     }
 
@@ -64,7 +69,7 @@ internal sealed class FinalOffer(
         using IncomingPayload? spare = replica.TryRent();
         if (spare is null || !live.TryCopyTo(spare))
         {
-            context.Log.Visible.OffersMergedModel();
+            context.Log.OffersMergedModel();
             return;
         }
 
@@ -82,11 +87,13 @@ internal sealed class FinalOffer(
             return false;
         if (_progressedAt is null || server.Pinned.IsDownloading(Relay.Id))
             _progressedAt = context.Now;
-        context.Log.Visible.Once("uploads")?.StaysForRelay();
+        _awaitedSince ??= context.Now;
+        if (context.Now - _awaitedSince > LongUpload)
+            context.Log.Once("uploads")?.StaysForRelay();
         bool givesUp = isOutOfTime && relays?.ReachableSince is null;
         if (context.Now < _progressedAt + MaxStall && !givesUp)
             return true;
-        context.Log.Visible.Once("not kept")?.RelayLacksFinalModel();
+        context.Log.Once("not kept")?.RelayLacksFinalModel();
         return false;
     }
 

@@ -94,6 +94,15 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
             if (Environment.ExitCode == 0)
                 Succeed();
         };
+
+        // The runtime would abort, and the launcher would report a crash instead of the user's mistake.
+        AppDomain.CurrentDomain.UnhandledException += (_, unhandled) =>
+        {
+            if (unhandled.ExceptionObject is not DpwaException mistake)
+                return;
+            StandardError.Instance.ProgramFailed(mistake.Message);
+            Environment.Exit(1);
+        };
     }
 
     /// <summary>Warns once if the previous program has left this one a problem.</summary>

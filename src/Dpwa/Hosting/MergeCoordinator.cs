@@ -69,7 +69,7 @@ internal sealed class MergeCoordinator(
         {
             if (!live.IsUnchanged())
                 return true;
-            context.Log.Visible.CollectsAgain();
+            context.Log.CollectsAgain();
         }
 
         Task download = ended.Download ?? RunInBackground(ended.Run.End.ObtainWeightsAsync);
@@ -121,7 +121,7 @@ internal sealed class MergeCoordinator(
             return sessions.Current.Watch.EndedBy is null;
 
         // The caller is about to save the model, so log instead of throwing.
-        context.Log.Visible.KeepsOwnModel($"{live.NotFiniteIn()} contains a NaN or an infinity");
+        context.Log.KeepsOwnModel($"{live.NotFiniteIn()} contains a NaN or an infinity");
         return false;
     }
 

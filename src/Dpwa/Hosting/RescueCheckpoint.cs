@@ -70,11 +70,11 @@ internal sealed class RescueCheckpoint(
             model.Store();
             RunCheckpoint.Import(state, replica.History, entry);
             heartbeats.History.AwaitRestored();
-            context.Log.Visible.ResumesAfterCutOff(Path.GetFullPath(File));
+            context.Log.ResumesAfterCutOff(Path.GetFullPath(File));
         }
         catch (DpwaCheckpointException e)
         {
-            context.Log.Visible.CannotResumeAfterCutOff(e.Message);
+            context.Log.CannotResumeAfterCutOff(e.Message);
         }
     }
 
@@ -86,12 +86,12 @@ internal sealed class RescueCheckpoint(
         {
             string path = Path.GetFullPath(Path.ChangeExtension(File, ".final.safetensors"));
             CheckpointFile.Write(path, tensors, [], mode: DurableFile.OwnerOnly);
-            context.Log.Visible.KeepsRescueFile(path);
+            context.Log.KeepsRescueFile(path);
             return path;
         }
         catch (DpwaCheckpointException e)
         {
-            context.Log.Visible.NoRescueFile(e.Message);
+            context.Log.NoRescueFile(e.Message);
             return null;
         }
     }

@@ -45,6 +45,7 @@ internal sealed class StepCoordinator(
     /// <summary>Starts a step.</summary>
     public void UpdateSend(double loss)
     {
+        TimeSpan began = context.Now;
         start.Record(hasStepped: false);
         sessions.BeginNextIfEnded();
         RunSession session = sessions.Current;
@@ -59,7 +60,9 @@ internal sealed class StepCoordinator(
         server.Pinned.ReleaseExpired(heartbeats);
         methods.Method.BeginStep(loss);
         RelayCatchUp?.Check(methods.Method);
-        if (loop.StepBeganAt is null)
+        if (loop.Timer is { } timer)
+            timer.AddExchange(context.Now - began);
+        else
             BeginTraining();
     }
 
@@ -71,7 +74,9 @@ internal sealed class StepCoordinator(
             loop.Trained(loss);
         live.Loss = loss;
         _isWaiting = true;
+        TimeSpan began = context.Now;
         UpdateResult? result = await methods.Method.EndStepAsync(loss, wait, limit).ConfigureAwait(false);
+        loop.Timer?.AddExchange(context.Now - began);
         _isWaiting = result is null;
         return result;
     }
@@ -96,13 +101,13 @@ internal sealed class StepCoordinator(
 
     private void BeginTraining()
     {
-        loop.StepBeganAt = context.Now;
-        if (!LogsPlan || loop.Plan.Request is not { } request || loop.Scaling.WorldSize == 1)
+        loop.StartTimer();
+        if (!LogsPlan || loop.Scaling.WorldSize == 1)
             return;
 
         string method = methods.Method.Name;
         loop.Text.LogPlan(method);
-        if (request.Data == DataKind.Own && method == GossipMethods.Sparse)
-            context.Log.Visible.SparseWithOwnData();
+        if (loop.Plan.Request?.Data == DataKind.Own && method == GossipMethods.Sparse)
+            context.Log.SparseWithOwnData();
     }
 }

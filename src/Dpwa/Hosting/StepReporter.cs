@@ -14,7 +14,7 @@ internal sealed class StepReporter(string name, WorkerRuntime runtime)
     {
         _sendsWithoutWait++;
         if (_sendsWithoutWait == ForgottenWaits)
-            runtime.Log.Visible.UpdateWaitMissing(ForgottenWaits, Wording.Current.UpdateWait);
+            runtime.Log.UpdateWaitMissing(ForgottenWaits, Wording.Current.UpdateWait);
     }
 
     public void Waited(in UpdateResult result, double loss)

@@ -4,6 +4,7 @@ using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Storage;
+using Dpwa.Training;
 
 namespace Dpwa.Hosting;
 
@@ -26,6 +27,9 @@ internal sealed record WorkerStart
 
     /// <summary>The name of the machine; empty in a simulation.</summary>
     public string Host { get; init; } = "";
+
+    /// <summary>Measures the machine's processors; null in a simulation.</summary>
+    public IProcessorMeter? Processors { get; init; }
 
     /// <summary>For the first run under <c>dpwa run</c>, the time that the program has taken to get here; otherwise, zero.</summary>
     public TimeSpan Uptime { get; init; }
@@ -74,7 +78,7 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     public WorkerStart Next(DpwaOptions options, WorkerAddress self, DataShard shard)
     {
         LaunchedProgram? program = ProgramOf(options, self);
-        program?.BeginOrExit(WorkerLog.Of(options).Visible);
+        program?.BeginOrExit(WorkerLog.Of(options));
         WorkerStart next = _next.GetValueOrDefault(Key(options, self)) ?? First(options, program);
         next = next with { Shard = shard, Store = store?.Invoke(options), RescueFolder = RescueFolder, Program = program };
         program?.BeginTraining(next.RunNumber);
@@ -82,7 +86,7 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
         // Simulated workers have a series of their own, and neither a machine nor a launcher.
         if (this != OfThisProcess)
             return next;
-        return next with { Host = Environment.MachineName, Launcher = WorkerReports.OfThisProcess };
+        return next with { Host = Environment.MachineName, Processors = new ProcessorMeter(), Launcher = WorkerReports.OfThisProcess };
     }
 
     /// <summary>Records that a worker's connection has been closed.</summary>

@@ -89,7 +89,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public EndedRun? Ended => Session.Ended;
 
     /// <summary>The log for important messages.</summary>
-    public ILogger Log => Runtime.Log.Visible;
+    public ILogger Log => Runtime.Log;
 
     /// <summary>Whether this worker still has to check if a peer has a model that is further ahead.</summary>
     public bool NeedsModel => Options.Bootstrap != BootstrapSource.None && (!_hasAskedForModel || FollowsSaver);

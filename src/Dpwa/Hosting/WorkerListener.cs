@@ -39,7 +39,7 @@ internal static class WorkerListener
             catch (DpwaBindException e) when (IsTransient(self, e) && time.GetElapsedTime(start) < OwnNameTimeout)
             {
                 if (isFirst)
-                    log.Visible.WaitingForOwnName(e.Message, OwnNameTimeout.TotalSeconds);
+                    log.WaitingForOwnName(e.Message, OwnNameTimeout.TotalSeconds);
             }
 
             Task.Delay(RetryDelay, time).GetAwaiter().GetResult();
@@ -59,7 +59,7 @@ internal static class WorkerListener
     {
         bool isOpen = listening is IPEndPoint { Address: var address } && !IPAddress.IsLoopback(address);
         if (isOpen && options is { Tls: null, ClusterKey: null })
-            log.Visible.OpenToAll(listening.ToString()!);
+            log.OpenToAll(listening.ToString()!);
     }
 
     private static WorkerAddress OnOwnPort(WorkerAddress self) => self with { Port = self.ListenPort ?? self.Port };

@@ -39,7 +39,7 @@ internal sealed class WorkerParts
             LatestTraining = start.Program?.LatestBeforeRestart ?? 0,
         };
         Rejections = new(endpoint, transport: endpoint, Heartbeats, History);
-        Loop = new(endpoint, Heartbeats, History, start.Shard);
+        Loop = new(endpoint, Heartbeats, History, start.Shard) { Processors = start.Processors };
         if (endpoint.Options.HasToken)
         {
             Relays = new(endpoint, Addresses!, Heartbeats, () => Model?.Supply.Offer ?? default);
@@ -99,7 +99,7 @@ internal sealed class WorkerParts
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Preparing);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Ended);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Saves);
-        Start.Program?.WarnOfPredecessor(Endpoint.Log.Visible);
+        Start.Program?.WarnOfPredecessor(Endpoint.Log);
         Endpoint.Options.HeldRank?.Report(null);
     }
 

@@ -1,3 +1,5 @@
+using Dpwa.FinalMerge;
+using Dpwa.Monitoring;
 using Dpwa.Storage;
 
 namespace Dpwa.Hosting;
@@ -37,7 +39,8 @@ internal enum WorkerMark
 /// <remarks>
 /// The launcher and its workers are separate processes, so they communicate through files in a folder. A <i>mark</i> is a
 /// file whose existence records an event of one worker. A summary is a file named <c>RUN.PRIORITY.WORKER</c>, so that the
-/// launcher can choose the best one of each run by its name.
+/// launcher can choose the best one of each run by its name. It consists of <see cref="MessageLine"/>s: the whole summary at the
+/// debug level, and then the <see cref="LastLines"/>.
 /// </remarks>
 internal static class WorkerReports
 {
@@ -75,7 +78,8 @@ internal static class WorkerReports
     public static bool TryWriteSummary(this StateStore reports, uint run, string worker, MergeResult result, bool isUnfinished)
     {
         RunSummary summary = result.Summary;
-        string text = $"{summary}".Replace("This worker", worker, StringComparison.Ordinal);
+        IEnumerable<MessageLine> details = $"{summary}".Split('\n').Select(MessageLine.Debug);
+        string text = string.Join('\n', details.Concat(LastLines.Of(summary)).Select(line => line.About(worker)));
         int priority = PriorityOf(summary, worker);
         if (summary.IsFinal || summary.IsSuspended)
             reports.TryWrite(NameOf(worker, WorkerMark.Ended), $"{summary.Outcome}");

@@ -158,6 +158,7 @@ internal sealed class WorkerRuntime
             RunLoss = Parts.Loop.Progress.RecentLoss,
             Samples = Parts.Loop.Progress.Samples is null ? null : Parts.Loop.Batches.OwnSamples,
             RunSamples = Parts.Loop.Progress.Samples,
+            RunWorkers = Parts.Loop.Progress.Fraction is null ? null : Parts.Heartbeats.Liveness.Trainers,
             IsMain = Parts.Sessions.Role.IsMain,
         };
         return StepHistory.Complete(status, after);

@@ -72,7 +72,7 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
         // Workers whose data Dpwa divides may begin with the same batch, before they have heard of each other.
         bool dividesStream = heartbeats.Header.Terms.Data == DataKind.Stream && Own.Content != default;
         bool choosesBatches = Own.Order == 0 && !dividesStream;
-        WorkerLog log = context.Log.Visible;
+        WorkerLog log = context.Log;
         foreach (WorkerEntry peer in members.Live.Concat(members.Gone))
         {
             Remember(peer.Data.Content);
@@ -111,7 +111,7 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
     }
 
     private void WarnOfOtherData(string peer) =>
-        context.Log.Visible.Once("other data")?.DividesOtherData(peer, Wording.Current.CausesOfOtherData, Wording.Current.OwnData);
+        context.Log.Once("other data")?.DividesOtherData(peer, Wording.Current.CausesOfOtherData, Wording.Current.OwnData);
 
     private static DataHashes[] HashesOfTrainers(MembershipSnapshot members) =>
         [.. members.All.Where(worker => worker.HasJoined && worker.HasStepped).Select(worker => worker.Data)];

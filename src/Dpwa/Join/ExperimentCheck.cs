@@ -121,7 +121,7 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     {
         string text = DifferencesFrom(run).Describe();
         if (text is not "")
-            context.Log.Visible.Once("other experiment", text)?.ContinuesOtherExperiment(text);
+            context.Log.Once("other experiment", text)?.ContinuesOtherExperiment(text);
         bool redefinesRun = text is not "" && !isLive && !IsStrict;
         _runFingerprints = redefinesRun ? [] : run;
     }

@@ -86,20 +86,20 @@ internal sealed class JoinCopier(
         string advice = hasCheckpoint && !mayUndoRollback ? $" {RollbackCheck.Remedy}." : "";
         string optimizer = own.Step > 0 ? "keeps the state of its older checkpoint" : "starts anew";
         if (orphan is { Offer.IsFinal: true })
-            context.Log.Visible.FinishesFromRelay(advice);
+            context.Log.FinishesFromRelay(advice);
         else if (orphan is not null)
-            context.Log.Visible.ResumesFromRelay(history.ContainedSteps, optimizer, advice);
+            context.Log.ResumesFromRelay(history.ContainedSteps, optimizer, advice);
         else if (saver is not null)
-            context.Log.Visible.StartsFromPeer(saver);
+            context.Log.StartsFromPeer(saver);
         else if (relayWins)
-            context.Log.Visible.RelayOverrulesCheckpoint(history.ContainedSteps, advice);
+            context.Log.RelayOverrulesCheckpoint(history.ContainedSteps, advice);
         else
             decisions.Met(ExchangeAction.Adopt, own, source);
 
         if (mayUndoRollback)
         {
             string remedy = context.Options.HasToken ? RollbackCheck.Remedy : RollbackCheck.RemedyWithoutToken;
-            context.Log.Visible.ReplacesCheckpoint(remedy);
+            context.Log.ReplacesCheckpoint(remedy);
         }
     }
 }

@@ -63,7 +63,7 @@ internal sealed class LateJoin(
                     break;
                 case JoinStep.GiveUpOn(SourceKind kind):
                     if (kind == SourceKind.Saver)
-                        context.Log.Visible.StartsWithoutSavedWeights(Saver!);
+                        context.Log.StartsWithoutSavedWeights(Saver!);
                     Remove(kind);
                     break;
                 case JoinStep.SkipSaver:
@@ -135,9 +135,9 @@ internal sealed class LateJoin(
         if (!source.Failure.Exists)
             return;
         if (source.Kind == SourceKind.Saver && idle > context.Options.Timeout)
-            context.Log.Visible.Once("awaits saver")?.WaitsForSavedWeights(Saver!);
+            context.Log.Once("awaits saver")?.WaitsForSavedWeights(Saver!);
         if (source.Kind == SourceKind.Relay)
-            context.Log.Visible.Once("awaits relay")?.WaitsForKeptModel();
+            context.Log.Once("awaits relay")?.WaitsForKeptModel();
         await context.PauseAsync(source.Kind == SourceKind.Relay ? heartbeats.Interval : PeerProbe.RetryDelay).ConfigureAwait(false);
     }
 

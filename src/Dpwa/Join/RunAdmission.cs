@@ -98,7 +98,7 @@ internal sealed class RunAdmission(WorkerContext context, Heartbeats heartbeats,
         // Without a checkpoint, this worker is about to be refused.
         entry.LatestTraining = number;
         if (entry.Experiment.HasCheckpoint)
-            context.Log.Visible.Once("later run")?.RelayKeepsLaterRun(number);
+            context.Log.Once("later run")?.RelayKeepsLaterRun(number);
     }
 
     /// <summary>Returns true if a live run of another experiment refuses this worker; false if it may have to give up itself.</summary>

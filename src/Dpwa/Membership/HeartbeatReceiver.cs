@@ -112,7 +112,7 @@ internal sealed class HeartbeatReceiver(
     {
         Failure failure = MessageChecks.OfRefusal(link, refusal);
         if (refusal != RefusalReason.OtherModel && !failure.IsNormal)
-            endpoint.Log.Visible.Once("other run", failure.Text)?.PeerIsInOtherRun(failure.Sentence);
+            endpoint.Log.Once("other run", failure.Text)?.PeerIsInOtherRun(failure.Sentence);
     }
 
     private sealed record PreviousRun(RunId Id, byte[] LastHeartbeat);

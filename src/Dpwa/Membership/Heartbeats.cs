@@ -108,18 +108,21 @@ internal sealed class Heartbeats
     }
 
     /// <summary>Counts a step of this worker. The cached view stays, so that a step allocates nothing.</summary>
-    public void CountStep(long samples, TimeSpan duration)
+    public void CountStep(long samples, TimeSpent time)
     {
         // The count and the age change under one lock, so that tracking or the next run cannot begin between them.
-        bool isFirstTrackedStep = _shared.Use((owner: this, samples, duration), static (table, step) =>
+        bool isFirstTrackedStep = _shared.Use((owner: this, samples, time), static (table, step) =>
         {
-            long steps = table.CountStep(step.samples, step.duration);
+            long steps = table.CountStep(step.samples, step.time, step.owner.History.Age);
             step.owner.History.MarkStep();
             return steps == 1 && step.owner.Liveness.IsTracking;
         });
         if (isFirstTrackedStep && AnnouncesFirstStep)
             Publish(static self => self with { Heartbeat = self.Heartbeat + 1 });
     }
+
+    /// <inheritdoc cref="MembershipTable.Processors"/>
+    public void SetProcessors(Processors processors) => _shared.Edit(table => table.Processors = processors);
 
     /// <summary>Changes this worker's entry, and tells the peers if it differs.</summary>
     public void Publish(Func<WorkerEntry, WorkerEntry> change) => PublishEdit(table =>

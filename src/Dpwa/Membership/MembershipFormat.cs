@@ -131,7 +131,13 @@ internal static class MembershipFormat
     private static void AddDetails(Schema.WorkerEntry fields, WorkerEntry entry)
     {
         fields.Host = entry.Host;
-        fields.TrainingMs = Milliseconds(entry.TrainingTime);
+        fields.TrainingMs = Milliseconds(entry.Time.Total);
+        fields.ExchangeMs = Milliseconds(entry.Time.Exchanges);
+        fields.PauseMs = Milliseconds(entry.Time.Pauses);
+        if (entry.FirstStepAge is { } age)
+            fields.FirstStepMs = Milliseconds(age);
+        if (entry.Processors != default)
+            fields.Processors = ToSchema(entry.Processors);
         fields.BytesSent = Math.Min(entry.BytesSent, MaxCount);
         fields.Resets = Math.Clamp(entry.Resets, -1, MaxResets);
         if (entry.Data != default)
@@ -162,12 +168,25 @@ internal static class MembershipFormat
             IsStalled = fields.IsStalled,
             HoldsModel = fields.HoldsModel,
             Host = Untrusted.Text(fields.Host),
-            TrainingTime = Duration(fields.TrainingMs),
+            Time = new TimeSpent(Duration(fields.TrainingMs), Duration(fields.ExchangeMs), Duration(fields.PauseMs)),
+            FirstStepAge = fields.HasFirstStepMs ? Duration(fields.FirstStepMs) : null,
+            Processors = From(fields.Processors),
             BytesSent = Count(fields.BytesSent),
             Resets = fields.Resets,
             Data = DataHashes.From(fields.Data),
             DiscardedSamples = fields.OwnSamples > 0 ? Count(fields.DiscardedSamples) : 0,
         };
+    }
+
+    private static Schema.Processors ToSchema(Processors own) =>
+        new() { Gpus = own.Gpus, Cpus = own.Cpus, CpuCount = own.CpuCount, CpuPercent = own.CpuPercent };
+
+    private static Processors From(Schema.Processors? fields)
+    {
+        if (fields is null)
+            return default;
+        int count = Untrusted.Number(fields.CpuCount, Processors.MaxCpus);
+        return new Processors(fields.Gpus, fields.Cpus, count, Untrusted.Number(fields.CpuPercent, 100));
     }
 
     private static Schema.FinalModel ToSchema(FinalModel final)

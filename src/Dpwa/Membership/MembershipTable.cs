@@ -43,8 +43,13 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     {
         Steps = _before.Steps + _own.Steps,
         Samples = _before.Samples + _own.Samples,
-        TrainingTime = _before.Time + _own.Time,
+        Time = _before.Time + _own.Time,
+        FirstStepAge = _before.FirstStepAge ?? _own.FirstStepAge,
+        Processors = Processors,
     };
+
+    /// <summary>This worker's processors. The next heartbeat tells the peers.</summary>
+    public Processors Processors { get; set; }
 
     public bool HasStepped => _own.Steps > 0;
 
@@ -89,7 +94,13 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
         if (rank == _self.Rank)
         {
             long earlier = Math.Max(_before.Samples, samples - _own.Samples);
-            CarryOver(new WorkerEntry(_self.Name, rank) { Steps = steps - _own.Steps, Samples = earlier, TrainingTime = _before.Time });
+            CarryOver(new WorkerEntry(_self.Name, rank)
+            {
+                Steps = steps - _own.Steps,
+                Samples = earlier,
+                Time = _before.Time,
+                FirstStepAge = _before.FirstStepAge,
+            });
             return;
         }
 
@@ -172,9 +183,13 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     };
 
     /// <summary>Counts a step of this process, and returns their number. The next heartbeat tells the peers.</summary>
-    public long CountStep(long samples, TimeSpan duration)
+    /// <param name="samples">The samples of the step.</param>
+    /// <param name="time">Its duration.</param>
+    /// <param name="age">The age of the run now. It grows if a peer turns out to have started earlier.</param>
+    public long CountStep(long samples, TimeSpent time, TimeSpan age)
     {
-        _own = new(_own.Steps + 1, _own.Samples + samples, _own.Time + duration);
+        TimeSpent allSteps = _own.Time + time;
+        _own = new StepCounts(_own.Steps + 1, _own.Samples + samples, allSteps, FirstStepAge: age - allSteps.Total);
         _stall.Stepped();
         return _own.Steps;
     }
@@ -380,7 +395,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
         // An entry that is not older than this process may already include its counts, which must not be added twice.
         if (old.Incarnation >= _self.Incarnation && _before != default)
             return;
-        _before = new(old.Steps, old.Samples, old.TrainingTime);
+        _before = new StepCounts(old.Steps, old.Samples, old.Time, old.FirstStepAge);
         _sentBefore = Math.Max(_sentBefore, old.BytesSent);
         _self = _self with { Resets = Math.Max(_self.Resets, old.Resets + 1) };
     }
@@ -402,5 +417,5 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
         (peer.Stage == RunStage.Saver || peer.Announced is not null, WithStatus(peer).IsLive, peer.HasJoined,
             -(int)peer.Stage, -peer.Rank, peer.Id);
 
-    private readonly record struct StepCounts(long Steps, long Samples, TimeSpan Time);
+    private readonly record struct StepCounts(long Steps, long Samples, TimeSpent Time, TimeSpan? FirstStepAge);
 }

@@ -30,6 +30,9 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
     /// <summary>If this worker's check is off, the experiment of the first training peer whose check is on; otherwise, null.</summary>
     public Experiment? EnforcedByPeer { get; private set; }
 
+    /// <summary>Whether this worker has begun to train, so that a conflict need not mean that it is rejected.</summary>
+    public bool HasEntered { get; set; }
+
     /// <summary>Whether this worker has met a peer that trains with an incompatible experiment.</summary>
     public bool HasMetTrainingRival { get; private set; }
 
@@ -187,11 +190,14 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
 
     private void Warn(ulong peer, in RunHeader theirs, Comparison comparison)
     {
-        WorkerLog log = endpoint.Log.Visible;
+        WorkerLog log = endpoint.Log;
         if (IsConflict(comparison, theirs))
         {
             Failure conflict = Explain(peer, theirs);
-            if (!conflict.IsNormal)
+
+            // A worker that comes to a peer which trains already gets an error instead.
+            bool isRejected = !HasEntered && theirs.Phase != EntryPhase.Entering;
+            if (!conflict.IsNormal && !isRejected)
                 log.Once("other run", conflict.Text)?.PeerIsInOtherRun(conflict.Sentence);
             return;
         }

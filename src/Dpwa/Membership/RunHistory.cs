@@ -112,7 +112,8 @@ internal sealed class RunHistory
         Host = entry.Host,
         Steps = entry.Steps,
         Samples = entry.Samples,
-        TrainingTime = entry.TrainingTime,
+        Time = entry.Time,
+        FirstStepAge = entry.FirstStepAge,
         OwnSamples = entry.OwnSamples,
         BytesSent = entry.BytesSent,
 

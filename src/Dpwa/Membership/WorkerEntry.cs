@@ -78,7 +78,12 @@ internal sealed record WorkerEntry(string Name, int Rank)
     public long Samples { get; init; }
 
     /// <summary>The duration of these steps.</summary>
-    public TimeSpan TrainingTime { get; init; }
+    public TimeSpent Time { get; init; }
+
+    /// <summary>The <see cref="RunHistory.Age"/> of the run when the worker began its first step; null if it is not known.</summary>
+    public TimeSpan? FirstStepAge { get; init; }
+
+    public Processors Processors { get; init; }
 
     /// <summary>With per-worker data sets, the number of samples in all of the worker's epochs; otherwise, 0.</summary>
     public long OwnSamples { get; init; }

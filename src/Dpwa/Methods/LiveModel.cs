@@ -64,7 +64,7 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
         .Sequence(0, Layout.PayloadLength - 1, (long)MaxPartBytes)
         .Select(start => new ByteRange(start, Math.Min(start + MaxPartBytes, Layout.PayloadLength)));
 
-    private WorkerLog Log => context.Log.Visible;
+    private WorkerLog Log => context.Log;
 
     /// <summary>Waits until the device has finished the step and all queued transfers.</summary>
     public void AwaitDevice()

@@ -132,7 +132,7 @@ internal sealed class PeerContacts(
         else if (failure.Kind == FailureKind.OtherRun)
         {
             // A heartbeat may have reported the same difference already.
-            context.Log.Visible.Once("other run", failure.Text)?.PeerIsInOtherRun(failure.Sentence);
+            context.Log.Once("other run", failure.Text)?.PeerIsInOtherRun(failure.Sentence);
         }
         else
         {

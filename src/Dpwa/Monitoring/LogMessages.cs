@@ -4,17 +4,17 @@ namespace Dpwa.Monitoring;
 
 /// <summary>All log messages of the library. Each has a unique event ID.</summary>
 /// <remarks>
-/// IDs of 100 and above are decisions about the model, which Python shows even if the program has not configured logging (see
-/// <c>FIRST_DECISION</c> there, and <c>dpwa.h</c>). All other messages have IDs below 100. For a new message, add one to the
-/// highest ID in its range. The messages are not sorted, and a long attribute has its ID on the next line, so list the IDs
-/// with <c>grep -oP '^ +(\[LoggerMessage\()?\K\d+' LogMessages.cs | sort -n</c>. A test rejects duplicates.
+/// The level alone decides what users see. <c>Information</c> and above is shown by default, so a healthy run must not log such a
+/// message, except for its plan and its summary. <c>Debug</c> reaches only the launcher's logs and <c>--verbose</c>.
+/// For a new message, add one to the highest ID. The messages are not sorted, and a long attribute has its ID on the next line, so
+/// list the IDs with <c>grep -oP '^ +(\[LoggerMessage\()?\K\d+' LogMessages.cs | sort -n</c>. A test rejects duplicates.
 /// </remarks>
 internal static partial class LogMessages
 {
-    [LoggerMessage(1, LogLevel.Information, "{Worker} is listening on {EndPoint}.")]
+    [LoggerMessage(1, LogLevel.Debug, "{Worker} is listening on {EndPoint}.")]
     public static partial void Listening(this ILogger logger, string worker, string endPoint);
 
-    [LoggerMessage(2, LogLevel.Information, "{Worker} has shut down.")]
+    [LoggerMessage(2, LogLevel.Debug, "{Worker} has shut down.")]
     public static partial void Closed(this ILogger logger, string worker);
 
     [LoggerMessage(3, LogLevel.Warning, "Shared memory is not available ({Why}), so this worker uses TCP for peers on the same machine.")]
@@ -33,10 +33,10 @@ internal static partial class LogMessages
     [LoggerMessage(10, LogLevel.Warning, "An exchange with {Peer} failed ({Kind}): {Text}.")]
     public static partial void PeerFailed(this ILogger logger, string peer, FailureKind kind, string text);
 
-    [LoggerMessage(40, LogLevel.Information, "This worker skipped an exchange with {Peer} ({Kind}): {Text}.")]
+    [LoggerMessage(40, LogLevel.Debug, "This worker skipped an exchange with {Peer} ({Kind}): {Text}.")]
     public static partial void PeerNotAvailable(this ILogger logger, string peer, FailureKind kind, string text);
 
-    [LoggerMessage(12, LogLevel.Information, "{Peer} has shut down.")]
+    [LoggerMessage(12, LogLevel.Debug, "{Peer} has shut down.")]
     public static partial void PeerLeft(this ILogger logger, string peer);
 
     [LoggerMessage(
@@ -48,7 +48,7 @@ internal static partial class LogMessages
     [LoggerMessage(14, LogLevel.Warning, "This worker cannot average with its peers: {Text}. This is logged only once.")]
     public static partial void FactorFailed(this ILogger logger, string text);
 
-    [LoggerMessage(15, LogLevel.Information, "An exchange with {Peer} may have been applied by only one of the two workers: {Text}.")]
+    [LoggerMessage(15, LogLevel.Debug, "An exchange with {Peer} may have been applied by only one of the two workers: {Text}.")]
     public static partial void OneSidedSwap(this ILogger logger, string peer, string text);
 
     [LoggerMessage(
@@ -87,7 +87,7 @@ internal static partial class LogMessages
         "{Count} steps were started but not ended, so nothing is averaged. Call {UpdateWait} after each optimizer step.")]
     public static partial void UpdateWaitMissing(this ILogger logger, int count, string updateWait);
 
-    [LoggerMessage(26, LogLevel.Information, "{Description}.")]
+    [LoggerMessage(26, LogLevel.Debug, "{Description}.")]
     public static partial void Identified(this ILogger logger, string description);
 
     [LoggerMessage(
@@ -162,7 +162,7 @@ internal static partial class LogMessages
             + "each worker normalizes with the statistics of its own data. Use GroupNorm or LayerNorm instead.")]
     public static partial void BatchNormWithOwnData(this ILogger logger);
 
-    [LoggerMessage(49, LogLevel.Information, "{Peer} may not have started yet: {Text}.")]
+    [LoggerMessage(49, LogLevel.Debug, "{Peer} may not have started yet: {Text}.")]
     public static partial void PeerHasNotStarted(this ILogger logger, string peer, string text);
 
     [LoggerMessage(41, LogLevel.Warning, "This worker keeps its own model and is left out of the final merge, because {Problem}.")]
@@ -181,10 +181,8 @@ internal static partial class LogMessages
     public static partial void InternalError(this ILogger logger, Exception exception);
 
     [LoggerMessage(
-        46, LogLevel.Information, "This worker {Change} {What}. To disable this feature, set 'policies: {{{Key}: off}}' in dpwa.yaml.")]
+        46, LogLevel.Debug, "This worker {Change} {What}. To disable this feature, set 'policies: {{{Key}: off}}' in dpwa.yaml.")]
     public static partial void Switched(this ILogger logger, string change, string what, string key);
-
-    // From 100: decisions about the model, which Python shows even if the program has not configured logging.
 
     [LoggerMessage(
         100,
@@ -195,7 +193,7 @@ internal static partial class LogMessages
     [LoggerMessage(101, LogLevel.Information, "{Peer} is no longer an outlier, so averaging with it has resumed.")]
     public static partial void PeerAccepted(this ILogger logger, string peer);
 
-    [LoggerMessage(102, LogLevel.Information, "This worker continues from the model of {Peer}, which has trained {Steps:0} steps.")]
+    [LoggerMessage(102, LogLevel.Debug, "This worker continues from the model of {Peer}, which has trained {Steps:0} steps.")]
     public static partial void ModelCopied(this ILogger logger, string peer, double steps);
 
     [LoggerMessage(
@@ -208,13 +206,27 @@ internal static partial class LogMessages
     [LoggerMessage(210, LogLevel.Warning, "{Peer} is cut off. The training continues without it until it responds again.")]
     public static partial void PeerIsCutOff(this ILogger logger, string peer);
 
+    [LoggerMessage(290, LogLevel.Warning, "{Peer} has exited or is lost. The training continues without it, and it can rejoin later.")]
+    public static partial void PeerIsGone(this ILogger logger, string peer);
+
+    [LoggerMessage(
+        291,
+        LogLevel.Warning,
+        "The link is slow for this model: uploading its trained weights takes this worker about {Steps:N0} steps. The workers then learn "
+            + "much less from each other, however many samples they read. Train fewer weights, as with LoRA, or use longer steps or a "
+            + "faster link.")]
+    public static partial void LinkIsSlow(this ILogger logger, double steps);
+
+    [LoggerMessage(292, LogLevel.Error, "{Why}")]
+    public static partial void ProgramFailed(this ILogger logger, string why);
+
     [LoggerMessage(211, LogLevel.Information, "{Peer} is back. {Cost}")]
     public static partial void PeerReturned(this ILogger logger, string peer, string cost);
 
     [LoggerMessage(212, LogLevel.Information, "The updates of {Steps:N0} steps have not reached this worker, so they are repeated.")]
     public static partial void RepeatsLostSteps(this ILogger logger, double steps);
 
-    [LoggerMessage(214, LogLevel.Information, "This worker has missed some updates, so the final merge starts from the model of {Peer}.")]
+    [LoggerMessage(214, LogLevel.Debug, "This worker has missed some updates, so the final merge starts from the model of {Peer}.")]
     public static partial void MergeStartsFromPeer(this ILogger logger, string peer);
 
     [LoggerMessage(213, LogLevel.Warning, "This worker could not pass all of its last updates on before leaving, because {Reason}.")]
@@ -323,13 +335,13 @@ internal static partial class LogMessages
         "This worker saves to {Beside} instead of overwriting {Path}, which may hold the final model of workers that finished without it.")]
     public static partial void SavesBeside(this ILogger logger, string path, string beside);
 
-    [LoggerMessage(124, LogLevel.Information, "This worker starts from the weights of {Peer}, because its own initial weights differ.")]
+    [LoggerMessage(124, LogLevel.Debug, "This worker starts from the weights of {Peer}, because its own initial weights differ.")]
     public static partial void StartsFromPeer(this ILogger logger, string peer);
 
     [LoggerMessage(120, LogLevel.Information, "{Worker} is still training, so the final merge waits {HowLong}.")]
     public static partial void MergeWaits(this ILogger logger, string worker, string howLong);
 
-    [LoggerMessage(121, LogLevel.Information, "{Worker} has stopped the run: {Reason}")]
+    [LoggerMessage(121, LogLevel.Debug, "{Worker} has stopped the run: {Reason}")]
     public static partial void RunWasStopped(this ILogger logger, string worker, string reason);
 
     [LoggerMessage(
@@ -361,14 +373,14 @@ internal static partial class LogMessages
             + "anyway, start this worker again.")]
     public static partial void RunHasEnded(this ILogger logger, string saver);
 
-    [LoggerMessage(135, LogLevel.Information, "{Summary}")]
-    public static partial void RunEnded(this ILogger logger, string summary);
+    [LoggerMessage(EventId = 135, Message = "{Summary}")]
+    public static partial void RunEnded(this ILogger logger, LogLevel level, string summary);
 
     [LoggerMessage(136, LogLevel.Warning, "{Summary}")]
     public static partial void RunEndedShort(this ILogger logger, string summary);
 
-    [LoggerMessage(137, LogLevel.Information, "This worker has saved the model to {Path}")]
-    public static partial void SavesTo(this ILogger logger, string path);
+    [LoggerMessage(EventId = 137, Message = "This worker has saved the model to {Path}")]
+    public static partial void SavesTo(this ILogger logger, LogLevel level, string path);
 
     [LoggerMessage(
         139,
@@ -421,24 +433,24 @@ internal static partial class LogMessages
 
     [LoggerMessage(
         149,
-        LogLevel.Information,
+        LogLevel.Debug,
         "This worker is the main process for now, because the workers with a lower rank have stopped taking steps.")]
     public static partial void StandsInAsMain(this ILogger logger);
 
     [LoggerMessage(
         233,
-        LogLevel.Information,
+        LogLevel.Debug,
         "The main process is late or busy. So that the tracker gets only one run, this worker writes no checkpoints and logs unless that "
         + "lasts for {Seconds:0} s (outage_timeout_ms).")]
     public static partial void LeavesRoleToLowerRank(this ILogger logger, double seconds);
 
     [LoggerMessage(
         146,
-        LogLevel.Information,
+        LogLevel.Debug,
         "This worker has not reached a peer yet, so it trains alone for now. This is normal while the other workers are starting.")]
     public static partial void NoPeerYet(this ILogger logger);
 
-    [LoggerMessage(147, LogLevel.Information, "This worker has reached a peer and no longer trains alone.")]
+    [LoggerMessage(147, LogLevel.Debug, "This worker has reached a peer and no longer trains alone.")]
     public static partial void NoLongerAlone(this ILogger logger);
 
     [LoggerMessage(
@@ -449,11 +461,10 @@ internal static partial class LogMessages
     public static partial void SwapsAreSlow(this ILogger logger);
 
     [LoggerMessage(
-        234,
-        LogLevel.Information,
-        "{Reason}, so AD-PSGD would probably learn more than sparse gossip. It needs more traffic and host memory. To use it, start the "
-            + "run with '--method ad-psgd' on every machine, or set 'method: ad-psgd' in dpwa.yaml.")]
-    public static partial void NetworkIsFast(this ILogger logger, string reason);
+        EventId = 234,
+        Message = "{Reason}, so AD-PSGD would probably learn more than sparse gossip. It needs more traffic and host memory. To use it, "
+            + "start the run with '--method ad-psgd' on every machine, or set 'method: ad-psgd' in dpwa.yaml.")]
+    public static partial void NetworkIsFast(this ILogger logger, LogLevel level, string reason);
 
     [LoggerMessage(
         151,
@@ -528,26 +539,26 @@ internal static partial class LogMessages
     [LoggerMessage(159, LogLevel.Warning, "This worker does not continue from the checkpoint that it wrote when it was cut off. {Why}")]
     public static partial void CannotResumeAfterCutOff(this ILogger logger, string why);
 
-    [LoggerMessage(160, LogLevel.Information, "Plan: {Length}, method {Method}.")]
-    public static partial void Plan(this ILogger logger, string length, string method);
+    [LoggerMessage(160, LogLevel.Information, "{Text}")]
+    public static partial void Plan(this ILogger logger, string text);
 
     [LoggerMessage(161, LogLevel.Warning, "The final merge leaves out {Peer}, because it has sent malformed data.")]
     public static partial void MergeRejectsMalformed(this ILogger logger, string peer);
 
     [LoggerMessage(
         162,
-        LogLevel.Information,
+        LogLevel.Debug,
         "The final merge needs the whole model of {Workers}, because one side has lately trained alone, missed updates, or changed its "
             + "weights outside a step.")]
     public static partial void MergeNeedsWeights(this ILogger logger, string workers);
 
-    [LoggerMessage(163, LogLevel.Information, "Until its program has saved the final model, this worker keeps a copy in {Path}")]
+    [LoggerMessage(163, LogLevel.Debug, "Until its program has saved the final model, this worker keeps a copy in {Path}")]
     public static partial void KeepsRescueFile(this ILogger logger, string path);
 
     [LoggerMessage(180, LogLevel.Warning, "This worker keeps no copy of the final model. {Why}")]
     public static partial void NoRescueFile(this ILogger logger, string why);
 
-    [LoggerMessage(181, LogLevel.Information, "{Saver} runs the rest of the program. This worker stands by in case it is lost.")]
+    [LoggerMessage(181, LogLevel.Debug, "{Saver} runs the rest of the program. This worker stands by in case it is lost.")]
     public static partial void StandsBy(this ILogger logger, string saver);
 
     [LoggerMessage(182, LogLevel.Warning, "{Saver} has saved the final model, but was lost or preempted before its program ended.")]
@@ -564,7 +575,7 @@ internal static partial class LogMessages
     [LoggerMessage(165, LogLevel.Information, "This worker stays until its peers have the result of the run.")]
     public static partial void StaysForPeers(this ILogger logger);
 
-    [LoggerMessage(166, LogLevel.Information, "This worker waits for {Saver}, to start from the final model of the last run.")]
+    [LoggerMessage(166, LogLevel.Debug, "This worker waits for {Saver}, to start from the final model of the last run.")]
     public static partial void WaitsForSavedWeights(this ILogger logger, string saver);
 
     [LoggerMessage(
@@ -684,23 +695,19 @@ internal static partial class LogMessages
 
     [LoggerMessage(
         200,
-        LogLevel.Information,
-        "Learning rate × {Factor:0.##} while all {Workers} workers train{Ramp}. "
-        + "Your logs show your own rate, and --lr-factor sets another factor.")]
+        LogLevel.Debug,
+        "The learning rate is multiplied by {Factor:0.##} while all {Workers} workers train{Ramp}. Your logs show your own rate.")]
     public static partial void FactorPlan(this ILogger logger, double factor, int workers, string ramp);
 
-    [LoggerMessage(199, LogLevel.Information, "Learning rate × {Factor:0.##} as set by lr_factor{Ramp}. Your logs show your own rate.")]
-    public static partial void FactorGiven(this ILogger logger, double factor, string ramp);
-
-    [LoggerMessage(201, LogLevel.Information, "Learning rate × {Factor:0.##} with {Workers} of {WorldSize} workers{Ramp}.")]
-    public static partial void FactorChanged(this ILogger logger, double factor, int workers, int worldSize, string ramp);
+    [LoggerMessage(201, LogLevel.Information, "Learning rate × {Factor:0.##} while {Workers} of {WorldSize} workers train")]
+    public static partial void FactorChanged(this ILogger logger, double factor, int workers, int worldSize);
 
     [LoggerMessage(
         202,
-        LogLevel.Information,
+        LogLevel.Debug,
         "Each worker takes fewer steps than the recipe. If your rate is cautious (a tenth of the best or less), "
-            + "--lr-factor {Factor:0.#} makes up for that{Remark}.")]
-    public static partial void CautiousFactor(this ILogger logger, double factor, string remark);
+            + "--lr-factor {Factor:0.#} makes up for that.")]
+    public static partial void CautiousFactor(this ILogger logger, double factor);
 
     [LoggerMessage(
         203,

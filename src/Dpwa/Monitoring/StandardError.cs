@@ -3,16 +3,30 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Dpwa.Monitoring;
 
-/// <summary>Writes to the standard error stream, for important warnings of programs without a log.</summary>
+/// <summary>Writes each message as a <see cref="MessageLine"/> to the standard error stream, for programs without a log.</summary>
 internal sealed class StandardError : SingleLogger
 {
+    /// <summary>The environment variable in which <c>dpwa run</c> tells its workers where it keeps their output.</summary>
+    public const string LogsVariable = "DPWA_LOGS";
+
     public static ILogger Instance { get; } = new StandardError();
+
+    /// <summary>The file or folder in which the launcher keeps this process's output; null without a launcher.</summary>
+    public static string? LauncherLogs { get; } = Environment.GetEnvironmentVariable(LogsVariable) is { Length: > 0 } path ? path : null;
 
     /// <summary>Returns the log of the options, or the standard error stream if they have none.</summary>
     public static ILogger Or(DpwaOptions options) =>
         options.LoggerFactory is NullLoggerFactory ? Instance : options.LoggerFactory.CreateLogger("Dpwa");
 
+    /// <summary>Only a launcher gets debug messages, because it keeps them off the console.</summary>
+    public override bool IsEnabled(LogLevel logLevel) => logLevel >= LogLevel.Information || LauncherLogs is not null;
+
     public override void Log<TState>(
-        LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter) =>
-        Console.Error.WriteLine($"dpwa: {formatter(state, exception)}");
+        LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
+    {
+        foreach (string line in formatter(state, exception).Split('\n'))
+            Console.Error.WriteLine(new MessageLine(logLevel, line));
+        if (exception is not null)
+            Console.Error.WriteLine(exception);
+    }
 }

@@ -33,7 +33,7 @@ internal static class StatusLimits
         && s.Exchanges.All(exchange => AreFinite(exchange.Factor, exchange.Waited));
 
     private static bool HasValidCounts(WorkerStatus s) =>
-        AreCounts(s.Step, s.PublishedStep, s.Decisions.StateTransferStep, s.Samples, s.RunSamples)
+        AreCounts(s.Step, s.PublishedStep, s.Decisions.StateTransferStep, s.Samples, s.RunSamples, s.RunWorkers)
         && AreCounts(s.ModelReplacements, s.Elements, s.SnapshotBytes, s.BytesSent)
         && s.Outcomes.All(IsCount)
         && s.Peers.All(p => AreCounts(p.BytesReceived, p.BytesSent, p.Exchanges, p.Failures, p.FailuresInARow, p.BadPayloads))

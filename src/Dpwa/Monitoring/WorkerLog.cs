@@ -5,7 +5,7 @@ using Microsoft.Extensions.Logging;
 namespace Dpwa.Monitoring;
 
 /// <summary>Wraps the user's logger, so that its exceptions cannot end a connection or the training.</summary>
-internal sealed class WorkerLog(ILogger logger, WorkerLog? visible = null) : ILogger
+internal sealed class WorkerLog(ILogger logger) : ILogger
 {
     /// <summary>Peers choose some subjects, so those beyond this number share one count. That limits the memory and the lines.</summary>
     public const int MaxSubjects = 256;
@@ -15,10 +15,8 @@ internal sealed class WorkerLog(ILogger logger, WorkerLog? visible = null) : ILo
     /// <summary>For each topic, the counts by the hashes of their subjects.</summary>
     private readonly Dictionary<string, Dictionary<ulong, long>> _counts = [];
 
-    /// <summary>The log for important messages. If the program has no log, they go to the standard error stream.</summary>
-    public WorkerLog Visible => visible ?? this;
-
-    public static WorkerLog Of(DpwaOptions options) => new(options.LoggerFactory.CreateLogger("Dpwa"), new(StandardError.Or(options)));
+    /// <summary>Returns the log of the options. If they have none, messages go to the standard error stream.</summary>
+    public static WorkerLog Of(DpwaOptions options) => new(StandardError.Or(options));
 
     /// <summary>Returns this log the first time for a topic and a subject, such as a peer, and null from then on.</summary>
     public WorkerLog? Once(string topic, string subject = "") => Count(topic, subject) == 1 ? this : null;

@@ -38,7 +38,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
     /// <summary>Whether the last step has only queued its transfers on the device.</summary>
     public bool StagesAsynchronously { get; set; }
 
-    private WorkerLog Log => context.Log.Visible;
+    private WorkerLog Log => context.Log;
 
     /// <summary>Returns the current decisions.</summary>
     public WorkerDecisions Status()

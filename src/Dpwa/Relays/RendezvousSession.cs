@@ -152,7 +152,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         if (RelaysSince is not null && !endpoint.IsClosing)
         {
             _hasLostRelay = true;
-            endpoint.Log.Visible.Sometimes("relay lost", address.Address)?.RelayLost(failure.Text!);
+            endpoint.Log.Sometimes("relay lost", address.Address)?.RelayLost(failure.Text!);
         }
 
         RelaysSince = null;
@@ -175,7 +175,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         RelaysSince ??= endpoint.Now;
         Answered();
         if (_hasLostRelay)
-            endpoint.Log.Visible.Sometimes("relay is back", address.Address)?.RelayIsBack(address.Address);
+            endpoint.Log.Sometimes("relay is back", address.Address)?.RelayIsBack(address.Address);
         _hasLostRelay = false;
     }
 
@@ -185,14 +185,14 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         if (failure.Identity == IdentityFault.OtherAuthority)
         {
             const string why = "it has another key. If the key was rotated, start this machine again with the new token";
-            endpoint.Log.Visible.Once("rendezvous has another key", address.Address)?.RendezvousRefuses(address.Address, why);
+            endpoint.Log.Once("rendezvous has another key", address.Address)?.RendezvousRefuses(address.Address, why);
             return;
         }
 
         // A relay that keeps no models learns the names of the runs again within a second of its restart.
         if (failure.CloseReason is CloseReason.None or CloseReason.Loading or CloseReason.NoSuchRun)
             return;
-        endpoint.Log.Visible.Once("rendezvous refuses", failure.Text)?.RendezvousRefuses(address.Address, failure.Sentence);
+        endpoint.Log.Once("rendezvous refuses", failure.Text)?.RendezvousRefuses(address.Address, failure.Sentence);
     }
 
     private void ReportFirstAttempt(in Failure failure)

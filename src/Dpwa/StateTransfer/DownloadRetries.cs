@@ -105,7 +105,7 @@ internal sealed class DownloadRetries(
         if (heartbeats.View.StatusOf(peer) == MemberStatus.Suspect)
         {
             string name = context.NameOf(peer);
-            context.Log.Visible.Once("silent", name)?
+            context.Log.Once("silent", name)?
                 .WaitsForSilent(name, "download of its model", context.Options.OutageTimeout.TotalSeconds);
         }
 

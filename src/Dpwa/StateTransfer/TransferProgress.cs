@@ -37,7 +37,7 @@ internal sealed class TransferProgress(WorkerContext context, string source, str
             _pause += _pause < MaxPause ? ReportAfter : TimeSpan.Zero;
             _due = context.Now + _pause;
             double left = (context.Now - _began).TotalSeconds * (1 - _share) / _share;
-            context.Log.Visible.Downloading(_source, reason, Math.Floor(100 * _share), total / 1e6, Math.Ceiling(left));
+            context.Log.Downloading(_source, reason, Math.Floor(100 * _share), total / 1e6, Math.Ceiling(left));
         }
     }
 }

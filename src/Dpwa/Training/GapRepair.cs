@@ -101,7 +101,7 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
         double steps = _overdue.Length / ledger.SamplesPerStep;
         bool hearsPeers = BestPeer(ledger).Missing < long.MaxValue;
         if (steps > Reconciler.FewSteps && hearsPeers)
-            context.Log.Visible.Sometimes("repeats")?.RepeatsLostSteps(steps);
+            context.Log.Sometimes("repeats")?.RepeatsLostSteps(steps);
         _overdue.Clear();
     }
 

@@ -46,7 +46,7 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
         else
             _standsIn = members is { IsMain: true, IsFirstTrainer: false };
         if (_standsIn && !stoodIn)
-            context.Log.Visible.Sometimes("main")?.StandsInAsMain();
+            context.Log.Sometimes("main")?.StandsInAsMain();
     }
 
     /// <summary>Each step of a lower rank starts the wait again, however slow it is. This worker's own pauses do not.</summary>
@@ -75,7 +75,7 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
         if (waited >= context.Options.OutageTimeout)
             _standsIn = true;
         else if (waited > context.Options.Timeout)
-            context.Log.Visible.Once("awaits main")?.LeavesRoleToLowerRank(context.Options.OutageTimeout.TotalSeconds);
+            context.Log.Once("awaits main")?.LeavesRoleToLowerRank(context.Options.OutageTimeout.TotalSeconds);
     }
 
     /// <summary>Returns true if no lower rank is alive or still expected, so that this worker has the role for good.</summary>

@@ -7,7 +7,7 @@ using static System.FormattableString;
 
 namespace Dpwa.Training;
 
-/// <summary>Tells which peer is cut off, and what that has cost when it is back. Only the training thread calls it.</summary>
+/// <summary>Tells which peer is cut off or gone, and what that has cost when it is back. Only the training thread calls it.</summary>
 internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
 {
     /// <summary>The last entries of the suspect peers; null for one that has not been reported.</summary>
@@ -22,7 +22,7 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
             hearsAnybody |= peer.Status == MemberStatus.Alive && !heartbeats.Liveness.MayBeInOutage(peer.Id);
             _away.Remove(peer.Id, out WorkerEntry? before);
             if (before?.Incarnation == peer.Incarnation)
-                context.Log.Visible.Sometimes("returned", peer.Name)?.PeerReturned(peer.Name, CostOf(peer.Steps - before.Steps));
+                context.Log.Sometimes("returned", peer.Name)?.PeerReturned(peer.Name, CostOf(peer.Steps - before.Steps));
         }
 
         // A worker that hears nobody is probably the one that is cut off, so it blames no peer. With only two
@@ -30,6 +30,9 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
         bool namesPeers = hearsAnybody || members.Peers.Length == 1;
         foreach (WorkerEntry peer in members.Gone)
         {
+            bool isGone = peer.Status is MemberStatus.Exited or MemberStatus.Lost;
+            if (isGone && peer.HasStepped && peer.Stage == RunStage.Training)
+                context.Log.Once("gone", $"{peer.Name} {peer.Incarnation}")?.PeerIsGone(peer.Name);
             if (peer.Status != MemberStatus.Suspect)
                 continue;
             if (!namesPeers)
@@ -40,7 +43,7 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
 
             bool isNew = _away.TryAdd(peer.Id, peer);
             if (isNew)
-                context.Log.Visible.Sometimes("cut off", peer.Name)?.PeerIsCutOff(peer.Name);
+                context.Log.Sometimes("cut off", peer.Name)?.PeerIsCutOff(peer.Name);
         }
     }
 

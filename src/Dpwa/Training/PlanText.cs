@@ -11,22 +11,32 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
     /// <summary>With fewer steps per worker, a higher learning rate no longer makes up for the missing ones.</summary>
     private const int FewSteps = 200;
 
+    /// <summary>The room in a terminal of 80 columns, behind the launcher's prefix.</summary>
+    private const int MaxLine = 73;
+
     private bool HasOwnData => plan.Request!.Data == DataKind.Own;
 
-    /// <summary>Logs the length of the run, as far as it is known, and what becomes of its recipe.</summary>
+    private double Split => plan.Request is null ? scaling.WorldSize : plan.Split;
+
+    /// <summary>With a token, the world size is only an upper limit.</summary>
+    private string UpTo => context.Options.HasToken ? "up to " : "";
+
+    /// <summary>Logs the first two lines of a run: its length, as far as it is known, and what becomes of its recipe.</summary>
     public void LogPlan(string method)
     {
-        plan.ReadLedger();
-        int workers = scaling.WorldSize;
-        double stepsPerWorker = Math.Ceiling(plan.Steps * plan.WorkersPerStep / workers - 1e-6);
-        context.Log.Visible.Plan(DescribeLength(workers, stepsPerWorker), method);
+        if (plan.Request is not null)
+            plan.ReadLedger();
+        string workers = context.Options.HasToken ? $"Up to {scaling.WorldSize} workers" : $"{scaling.WorldSize} workers";
+        string logs = StandardError.LauncherLogs is { } path ? $" Logs: {path}" : "";
+        string line = $"{workers} {DescribeWork()}{DescribeSamples()}.{logs}";
+        context.Log.Plan(line.Length <= MaxLine ? line : $"{workers} {DescribeWork()}.{logs}");
+        context.Log.Plan($"Method {method}{DescribeChanges()}");
         if (scaling.FinalFactor is null)
             return;
 
-        scaling.LogPlan(plan.Split);
-        bool losesHalfOfSteps = !HasOwnData && workers >= 2 * plan.Split;
-        if (losesHalfOfSteps && stepsPerWorker is > 0 and < FewSteps)
-            context.Log.Visible.RecipeIsShort(workers, stepsPerWorker, plan.RecipeSteps);
+        scaling.LogDetails(Split);
+        if (plan.Request is not null)
+            WarnIfShort();
     }
 
     /// <summary>Returns what has become of the recipe, for the summary; null if Dpwa has not changed it.</summary>
@@ -48,28 +58,48 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
         return string.Join("; ", parts);
     }
 
-    private string DescribeLength(int workers, double stepsPerWorker)
+    /// <summary>Returns the length in the program's own unit, such as <c>share 800 steps</c>.</summary>
+    private string DescribeWork()
     {
-        List<string> parts = [];
-        AddIfKnown(Math.Round(plan.Epochs, 2), plan.Epochs == 1 ? "epoch" : "epochs");
+        if (plan.Request is not { } request)
+            return "train one model";
+
+        string length = Count(request.Length, request.Unit == LengthUnit.Epochs ? "epoch" : "step");
         if (HasOwnData)
-        {
-            AddIfKnown(plan.Request!.SamplesOfAllEpochs, plan.Unit);
-            AddIfKnown(plan.Steps, "steps on this worker's own data");
-        }
-        else
-        {
-            if (plan.Unit != "steps" && !plan.HasNoLength)
-                AddIfKnown(plan.Ledger.Plan.Total, plan.Unit);
-            AddIfKnown(stepsPerWorker, $"steps for each of {workers} equal workers");
-        }
-
-        return string.Join(", ", parts);
-
-        void AddIfKnown(double count, string unit)
-        {
-            if (count > 0)
-                parts.Add(Invariant($"{count:#,0.##} {unit}"));
-        }
+            return $"train on their own data for {length}";
+        bool isPerWorker = request is { Unit: LengthUnit.Steps, WorkersPerStep: null };
+        return isPerWorker ? $"take {length} each" : $"share {length}";
     }
+
+    private string DescribeSamples()
+    {
+        bool isKnown = plan.Request is not null && !HasOwnData && plan.Unit != "steps" && !plan.HasNoLength;
+        return isKnown ? Invariant($" ({plan.Ledger.Plan.Total:N0} {plan.Unit})") : "";
+    }
+
+    private string DescribeChanges()
+    {
+        (int own, int recipe) = plan.Request?.Accumulation ?? default;
+        string accumulation = own == recipe ? "" : $", accumulation {own} instead of {recipe}";
+        double factor = scaling.FinalFactor is null ? 1 : Math.Round(scaling.PlannedFactor(Split), 2);
+        if (factor == 1)
+            return $"{accumulation}, learning rate unchanged";
+        if (context.Options.LearningRateFactor is not null)
+            return Invariant($"{accumulation}, learning rate × {factor:0.##} as you have set");
+
+        // The line has no room for both the accumulation and the hint.
+        string hint = own == recipe ? " (change with --lr-factor)" : "";
+        return Invariant($"{accumulation}, learning rate {UpTo}× {factor:0.##}{hint}");
+    }
+
+    private void WarnIfShort()
+    {
+        int workers = scaling.WorldSize;
+        double stepsPerWorker = Math.Ceiling(plan.Steps * plan.WorkersPerStep / workers - 1e-6);
+        bool losesHalfOfSteps = !HasOwnData && workers >= 2 * plan.Split;
+        if (losesHalfOfSteps && stepsPerWorker is > 0 and < FewSteps)
+            context.Log.RecipeIsShort(workers, stepsPerWorker, plan.RecipeSteps);
+    }
+
+    private static string Count(double count, string unit) => count == 1 ? $"1 {unit}" : Invariant($"{count:#,0.##} {unit}s");
 }

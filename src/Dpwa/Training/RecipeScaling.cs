@@ -19,11 +19,14 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
     /// <summary>After this progress, the factor falls only because the workers finish.</summary>
     private const double NearlyDone = 0.9;
 
-    /// <summary>Workers arrive one by one, so a new factor is logged only after it has lasted for this many steps.</summary>
-    private const int StepsUntilLogged = 20;
+    // Workers arrive one by one, so a new factor is logged only after it has lasted for this share of the run, or for this time.
+    private const double ProgressUntilLogged = 0.15;
+    private static readonly TimeSpan TimeUntilLogged = TimeSpan.FromSeconds(30);
 
     private ScalingRule _rule;
-    private int _stepsWithRule;
+
+    /// <summary>When the current rule is logged; null if it has been.</summary>
+    private (TimeSpan Time, double Progress)? _logsAt;
     private double? _loggedFactor;
 
     /// <summary>The factor of the last step, for any thread.</summary>
@@ -55,7 +58,8 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
 
         heartbeats.AnnouncesFirstStep = true;
         var rule = new ScalingRule(kind, mode, IsSparse, workers, split ?? workers);
-        _stepsWithRule = rule == _rule ? _stepsWithRule + 1 : 0;
+        if (rule != _rule)
+            _logsAt = (context.Now + TimeUntilLogged, progress + ProgressUntilLogged);
         _rule = rule;
 
         Factor = ScalingRule.Ramped(GivenFactor ?? rule.Factor(), progress);
@@ -82,42 +86,39 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
         };
     }
 
-    /// <summary>Logs the factor that the run has if all workers take part. Call it after the first <see cref="Next"/>.</summary>
-    public void LogPlan(double split)
-    {
-        if (GivenFactor is { } given)
-        {
-            context.Log.Visible.FactorGiven(given, DescribeRamp(given, progress: 0));
-            return;
-        }
+    /// <summary>Returns the factor that the run has if all workers take part. Call it after the first <see cref="Next"/>.</summary>
+    public double PlannedFactor(double split) => GivenFactor ?? RuleForAll(split).Factor();
 
-        ScalingRule planned = RuleForAll(split);
-        double factor = planned.Factor();
-        context.Log.Visible.FactorPlan(factor, planned.Workers, DescribeRamp(factor, progress: 0));
+    /// <summary>Logs the details of the <see cref="PlannedFactor"/>.</summary>
+    public void LogDetails(double split)
+    {
+        double factor = PlannedFactor(split);
+        context.Log.FactorPlan(factor, WorldSize, DescribeRamp(factor));
 
         // The short last batch of an epoch can make the split a little less than a whole number.
-        if (planned.Workers <= Math.Ceiling(planned.Split))
-            return;
-        double cautious = planned.FactorForCautiousRate();
-        context.Log.Visible.CautiousFactor(cautious, cautious == factor ? ", and is already the default here" : "");
+        bool takesFewerSteps = WorldSize > Math.Ceiling(split);
+        double cautious = RuleForAll(split).FactorForCautiousRate();
+        if (GivenFactor is null && takesFewerSteps && cautious != factor)
+            context.Log.CautiousFactor(cautious);
     }
 
     private ScalingRule RuleForAll(double split) => _rule with { Workers = WorldSize, Split = split, IsSparse = IsSparse };
 
-    private static string DescribeRamp(double factor, double progress) => Math.Round(factor, 2) > 1 && progress < ScalingRule.Ramp
+    private static string DescribeRamp(double factor) => Math.Round(factor, 2) > 1
         ? Invariant($", rising from × 1 over the first {100 * ScalingRule.Ramp:0} % of the run")
         : "";
 
     /// <summary>Logs the factor if workers are absent or have come back, so that it differs from the last one in the log.</summary>
     private void LogChange(double progress, double split)
     {
-        if (_stepsWithRule != StepsUntilLogged || GivenFactor is not null)
+        bool isDue = _logsAt is { } due && (context.Now >= due.Time || progress >= due.Progress);
+        if (!isDue || GivenFactor is not null)
             return;
-        ScalingRule planned = RuleForAll(split);
-        double before = _loggedFactor ?? planned.Factor();
+        _logsAt = null;
+        double before = _loggedFactor ?? PlannedFactor(split);
         double factor = _rule.Factor();
         _loggedFactor = factor;
         if (factor != before && heartbeats.View.IsMain)
-            context.Log.Visible.FactorChanged(factor, _rule.Workers, WorldSize, DescribeRamp(factor, progress));
+            context.Log.FactorChanged(factor, _rule.Workers, WorldSize);
     }
 }

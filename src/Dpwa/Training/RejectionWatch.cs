@@ -128,6 +128,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         _commonStartEndsAt = history.Step == 0 ? context.Now + Arrival.SameStart : context.Now;
         _firstMinuteEndsAt = context.Now + PeerRecord.TimeToStart;
         _phase = EntryPhase.FirstMinute;
+        heartbeats.Experiments.HasEntered = true;
 
         // Any message tells a peer of the new phase. Without one, it could finish a short run before the next heartbeat.
         foreach (Meeting meeting in _judged.Where(one => ConflictWith(one).Exists))

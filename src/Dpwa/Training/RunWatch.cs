@@ -85,7 +85,7 @@ internal sealed class RunWatch(
         if (saver is null && EndedBy is null)
         {
             // When all workers resume together, the first one is always alone for a moment. That is no reason for a warning.
-            context.Log.Visible.NoPeerYet();
+            context.Log.NoPeerYet();
             _isAlone = true;
 
             // A relay would know if the run had ended.
@@ -104,7 +104,7 @@ internal sealed class RunWatch(
         if (ReferenceEquals(members, _checked))
             return;
         if (members.Stop is { } stop && _checked?.Stop is null && stop.Worker != context.Name)
-            context.Log.Visible.RunWasStopped(stop.Worker, stop.Reason);
+            context.Log.RunWasStopped(stop.Worker, stop.Reason);
         _outages.Check(members);
         _checked = members;
         data.Compare(members);
@@ -126,7 +126,7 @@ internal sealed class RunWatch(
         {
             _isAlone = false;
             _warnsAt = null;
-            context.Log.Visible.Sometimes("not alone")?.NoLongerAlone();
+            context.Log.Sometimes("not alone")?.NoLongerAlone();
         }
 
         if (members.Live.Length > 0 || IsEnding)
@@ -149,15 +149,18 @@ internal sealed class RunWatch(
         saver ??= EndedBy;
         if (saver is not null)
         {
-            context.Log.Visible.RunHasEnded(saver);
+            context.Log.RunHasEnded(saver);
         }
-        else if (!_isAlone || context.Now >= _warnsAt)
+        else if ((!_isAlone && !HaveAllExited()) || context.Now >= _warnsAt)
         {
             _warnsAt = null;
-            context.Log.Visible.Sometimes("alone")?.TrainsOnAlone();
+            context.Log.Sometimes("alone")?.TrainsOnAlone();
         }
 
         EndedBy = saver;
         _isAlone = true;
     }
+
+    /// <summary>Returns true if each failed peer was seen to exit, which has been reported; otherwise, false.</summary>
+    private bool HaveAllExited() => heartbeats.View.Gone.Where(peer => peer.HasFailed).All(peer => peer.Status == MemberStatus.Exited);
 }

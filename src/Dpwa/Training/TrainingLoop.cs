@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using Dpwa.Execution;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
@@ -45,8 +46,11 @@ internal sealed class TrainingLoop
 
     public PlanText Text => new(_context, Plan, Scaling);
 
-    /// <summary>The end of the last step, or the start of the first; null outside the training.</summary>
-    public TimeSpan? StepBeganAt { get; set; }
+    /// <summary>Measures the machine's processors; null in a simulation.</summary>
+    public IProcessorMeter? Processors { get; init; }
+
+    /// <summary>Times the steps; null outside the training.</summary>
+    public LoopTimer? Timer { get; private set; }
 
     /// <summary>Declares the program's plan. From now on, peers with other terms are refused.</summary>
     public void Begin(PlanRequest request)
@@ -99,20 +103,34 @@ internal sealed class TrainingLoop
         return Scaling.Next(kind, mode, progress, _heartbeats.Liveness.Trainers, Plan.Split);
     }
 
+    /// <summary>Starts the <see cref="Timer"/>, at the beginning of the first step.</summary>
+    [MemberNotNull(nameof(Timer))]
+    public void StartTimer()
+    {
+        Timer = new LoopTimer(_context.Now);
+        Processors?.Start();
+    }
+
     /// <summary>Enters a step into the ledger, before the model is shared.</summary>
     public void Trained(double loss)
     {
         RecordedStep step = Batches.RecordStep(loss);
         Progress.Stepped(step);
-        _heartbeats.CountStep(step.Samples, (_context.Now - StepBeganAt) ?? TimeSpan.Zero);
-        StepBeganAt = _context.Now;
+        if (Timer is null)
+            StartTimer();
+        _heartbeats.CountStep(step.Samples, Timer.EndStep(_context.Now));
         _batchesWithoutStep = 0;
+
+        // A worker may be lost at any time, so it does not wait for the end to report its processors.
+        if (long.IsPow2(Timer.Steps))
+            ReportProcessors();
     }
 
     /// <summary>Ends the loop, and completes the workers' counts for the summary if the ledger has one for each rank.</summary>
     public void End()
     {
-        StepBeganAt = null;
+        ReportProcessors();
+        Timer = null;
         bool hasCounterPerRank = !Plan.HasNoRank && _shard.WorldSize <= Ledger.Counters;
         bool isLaterRunOfProgram = _heartbeats.Id.Number > 1;
         if (isLaterRunOfProgram || !hasCounterPerRank)
@@ -121,5 +139,11 @@ internal sealed class TrainingLoop
         Ledger ledger = _history.SharedLedger(copy: new Ledger());
         for (int rank = 0; rank < Ledger.Counters; rank++)
             _heartbeats.History.Recount(rank, ledger.Steps[rank], ledger.Plan.Exists ? ledger.Tallies[rank].Samples : 0);
+    }
+
+    private void ReportProcessors()
+    {
+        if (Processors is not null && Timer is not null)
+            _heartbeats.SetProcessors(Processors.Read(_context.Now - Timer.Began));
     }
 }

@@ -15,8 +15,8 @@ public sealed class DigitsTests : CommandTest
 
         JsonElement[] results = await DigitsRun.RunAsync(Folder.Location, setting: "", pause: 0, steps: 100, run =>
         {
-            Assert.Matches(@"\nThe run [^\n]*\n(  [^\n]*\n)*  w\d on \S+ has passed the final model to its program\.\s*$", run.OutputText);
-            Assert.DoesNotContain("B  included", run.ErrorText);
+            Assert.Matches(@"\| Done: (.*\n){3}dpwa \| w\d passed the final model to your program\s*$", run.OutputText);
+            Assert.DoesNotContain("Done: ", run.ErrorText);
         });
 
         Assert.All(results, result => Assert.InRange(result.GetProperty("labels").GetInt32(), 1, 4));

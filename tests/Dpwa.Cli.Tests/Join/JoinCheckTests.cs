@@ -31,7 +31,7 @@ public sealed class JoinCheckTests : CommandTest
         Folder.Write("dpwa.yaml", "method: sparse\n");
         Folder.Write("end", "");
 
-        Command run = await RunAsync("--workers", "2", "--", "dotnet", DpwaProcess.Worker, "member", "end");
+        Command run = await RunAsync("--workers", "2", "--verbose", "--", "dotnet", DpwaProcess.Worker, "member", "end");
 
         Assert.Equal(0, run.ExitCode);
         Assert.Contains("This run uses the settings in dpwa.yaml, with 2 local workers", run.OutputText);

@@ -92,9 +92,9 @@ public sealed class RankTests : VirtualRunTest, IDisposable
     }
 
     [Theory]
-    [InlineData(true, "Waiting up to 300 s")]
-    [InlineData(false, "The run starts with 1 of 2 workers")]
-    public void A_failed_lease_renewal_does_not_change_whether_a_machine_waits(bool isGathering, string expected)
+    [InlineData(true)]
+    [InlineData(false)]
+    public void A_failed_lease_renewal_does_not_change_whether_a_machine_waits(bool isGathering)
     {
         StartRankServer(isGathering);
 
@@ -102,7 +102,7 @@ public sealed class RankTests : VirtualRunTest, IDisposable
         Cluster.Run(AWhile);
 
         Assert.Null(Assert.Single(_first.LeaseKeeper.Replies).Answer);
-        Assert.StartsWith(expected, Assert.Single(_first.Said));
+        Assert.Equal(isGathering ? ["Waiting up to 300 s"] : [], _first.Said.Select(text => text.Split(" for ")[0]));
         Assert.Equal(!isGathering, joining.IsCompleted);
     }
 

@@ -34,7 +34,7 @@ public sealed class IslandTests : CommandTest
     [InlineData("-1", "w1 has [-1]", "w2 has [-1]", "No GPU was found")]
     public async Task Each_worker_gets_its_own_GPUs(string visible, string first, string second, string note)
     {
-        Command run = await RunAsync(Visible(visible), "--workers 2 --gpus-per-worker 2", SayGpus);
+        Command run = await RunAsync(Visible(visible), "--workers 2 --gpus-per-worker 2 --verbose", SayGpus);
 
         Assert.All([first, second, note], text => Assert.Contains(text, run.OutputText));
     }
@@ -114,7 +114,7 @@ public sealed class IslandTests : CommandTest
         File.SetUnixFileMode(Folder["nvidia-smi"], UnixFileMode.UserRead | UnixFileMode.UserExecute);
         Dictionary<string, string> variables = new() { ["PATH"] = $"{Folder.Location}:{Environment.GetEnvironmentVariable("PATH")}" };
 
-        Command run = await RunAsync(variables, "--workers 1 --gpus-per-worker 2", "true");
+        Command run = await RunAsync(variables, "--workers 1 --gpus-per-worker 2 --verbose", "true");
 
         Assert.Contains("The run uses 2 of 2 GPUs", run.OutputText);
     }

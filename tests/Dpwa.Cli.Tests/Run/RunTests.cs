@@ -61,7 +61,8 @@ public sealed class RunTests : CommandTest
 
         Command dpwa = await RunAsync("--workers", "2", "--method", "sparse", "--", "true");
 
-        Assert.Contains("uses your command-line options and otherwise the default settings", dpwa.OutputText);
+        Assert.Contains("uses your command-line options and otherwise the default", File.ReadAllText(Folder["dpwa-logs/launcher.log"]));
+        Assert.DoesNotContain("uses your", dpwa.OutputText);
     }
 
     [Fact]
@@ -103,7 +104,7 @@ public sealed class RunTests : CommandTest
         Folder.Write("exp1/dpwa.yaml", "workers: []  # mine");
 
         Command dpwa = await RunAsync(
-            "--workers", "3", "--logs", "exp1", "--", "sh", "-c", "test -f $DPWA_CONFIG && echo $DPWA_WORLD_SIZE");
+            "--workers", "3", "--logs", "exp1", "--verbose", "--", "sh", "-c", "test -f $DPWA_CONFIG && echo $DPWA_WORLD_SIZE");
 
         Assert.Equal(0, dpwa.ExitCode);
         Assert.Contains("the default settings, with 3 local workers: exp1/dpwa-run.yaml", dpwa.OutputText);
@@ -123,8 +124,8 @@ public sealed class RunTests : CommandTest
               - {"{"}name: also, host: 127.0.0.1, port: {port + 1}{"}"}
             """);
 
-        Command all = await RunAsync("--", "sh", "-c", "echo $DPWA_RANK of $DPWA_WORLD_SIZE");
-        Assert.Contains("1 of 3 workers belong to other machines and are not started here: far.", all.OutputText);
+        Command all = await RunAsync("--verbose", "--", "sh", "-c", "echo $DPWA_RANK of $DPWA_WORLD_SIZE");
+        Assert.Contains("1 of 3 workers belong to other machines: far.", all.OutputText);
         Assert.Equal(["1 of 3"], Of(all, "near"));
         Assert.Equal(["2 of 3"], Of(all, "also"));
         Assert.Empty(Of(all, "far"));

@@ -84,7 +84,7 @@ public sealed class StopTests : IAsyncDisposable
 
     [Theory]
     [InlineData("sleep 1000 & echo child $!", "w1 left 1 process running, which will be stopped.")]
-    [InlineData("setsid sh -c 'echo child $$; touch begun; exec sleep 1000' & until [ -e begun ]; do sleep 0.01; done", "w1 finished")]
+    [InlineData("setsid sh -c 'echo child $$; touch begun; exec sleep 1000' & until [ -e begun ]; do sleep 0.01; done", "Done: 1 worker")]
     public async Task Child_processes_of_an_exited_worker_are_stopped(string script, string told)
     {
         TestLimits.NeedsLinux();

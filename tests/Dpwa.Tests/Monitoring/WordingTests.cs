@@ -9,7 +9,10 @@ namespace Dpwa.Tests.Monitoring;
 public sealed partial class WordingTests
 {
     /// <summary>These files choose by the language, or have the reference's text for both.</summary>
-    private static readonly string[] ForEachLanguage = ["Wording.cs", "ProgramLanguage.cs", "InitCommand.cs", "Settings.cs"];
+    private static readonly string[] ForEachLanguage =
+    [
+        "Wording.cs", "ProgramLanguage.cs", "InitCommand.cs", "Settings.cs", "WorkerCommand.cs", "SelfTestCommand.cs", "TorchrunOptions.cs",
+    ];
 
     /// <summary>Only .NET programs can cause the errors of these files.</summary>
     private static readonly string[] OnlyForCSharp = ["DpwaConnection.cs", "FlatVector.cs", "ParameterLayout.cs"];

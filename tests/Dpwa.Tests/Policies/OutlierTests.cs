@@ -192,8 +192,8 @@ public class OutlierTests
             Assert.InRange(training.WorstAccuracy, before - 0.02, 1);
             Assert.All(training.Workers, worker => Assert.Equal(training[0].Weights, worker.Weights));
             Assert.All(merges, merge => Assert.Equal(Contribution.Outlier, merge.Summary.Workers[bad].Contribution));
-            string summary = merges.Single(merge => merge.Saves).Summary.ToString();
-            Assert.Single(training.Logged(nameof(LogMessages.RunEndedShort), ("Summary", summary)));
+            string warning = $"The final merge left out w{bad + 1}, whose weights were outliers.";
+            Assert.Single(training.Logged(nameof(LogMessages.RunEndedShort), ("Summary", warning)));
         }
     }
 

@@ -102,7 +102,7 @@ public sealed class RecipeScalingTests
     [InlineData("ad-psgd", 6, 1, 4, 6.0)]
     [InlineData("sparse", 4, 4, 1)]
     [InlineData("sparse", 3, 4, 0.866025)]
-    public void The_first_lines_give_the_factor_and_with_fewer_steps_one_for_a_cautious_rate(
+    public void The_log_gives_the_factor_and_with_fewer_steps_one_for_a_cautious_rate(
         string method, int workers, int split, double factor, params double[] cautious)
     {
         using var run = new Team(workers, new() { Method = method }) { Split = split };
@@ -143,7 +143,7 @@ public sealed class RecipeScalingTests
 
         run.AssertRamp(9, from: 0);
         run.AssertFactor(9, from: 0.2, to: 1);
-        Assert.Equal([9], run.LoggedFactors(nameof(LogMessages.FactorGiven)));
+        Assert.Equal([9], run.LoggedFactors(nameof(LogMessages.FactorPlan)));
         string summary = run.Training[0].Merged!.Summary.ToString();
         Assert.Matches(@"Recipe: 1,600 steps, run as 80\d per worker; learning rate × 9 at the end\n", summary);
     }

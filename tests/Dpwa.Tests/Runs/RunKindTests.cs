@@ -112,7 +112,8 @@ public sealed class RunKindTests : IDisposable
 
         Assert.Equal(RunOutcome.Incomplete, training[0].Merged!.Summary.Outcome);
         Assert.InRange(training[0].Merged!.Summary.SamplesUnread!.Value, 1200, 1224);
-        Assert.Contains(training.Warnings, line => line.Is(nameof(LogMessages.RunEndedShort), ("Summary", training[0].Merged!.Summary)));
+        string headline = training[0].Merged!.Summary.Headline;
+        Assert.Contains(training.Warnings, line => line.Is(nameof(LogMessages.RunEndedShort), ("Summary", headline)));
     }
 
     [Fact]
@@ -156,9 +157,13 @@ public sealed class RunKindTests : IDisposable
               w2         30      240   50 %  0.0 s  0.1 MB  included
               Samples: 480 of 2,400 read, 1,920 unread, 0 read twice
               Training loss: 1 in the last steps
-              Time: 3.0 s, of which the final merge took 0.0 s
-              w1 has passed the unfinished model to its program.
+              Time: 3.0 s, of which the start-up took 0.0 s, and the final merge took 0.0 s
+              2.0 × the samples per second of the fastest worker
+              w1 passed the unfinished model to your program
             """.ReplaceLineEndings("\n"),
+            $"{training[0].Merged!.Summary}");
+        Assert.Equal(
+            training[0].Merged!.Summary.Headline,
             Assert.Single(training[0].Logs.Warnings).AssertIs(nameof(LogMessages.RunEndedShort))["Summary"]);
     }
 

@@ -73,7 +73,7 @@ internal sealed partial class Users : IAsyncDisposable
         Assert.All(await Task.WhenAll(runs.Select(run => run.ExitCodeAsync())), code => Assert.Equal(0, code));
         DpwaProcess saver = Assert.Single(runs, run => run.OutputText.Contains("| saves", StringComparison.Ordinal));
         Assert.Matches(@"w1 +\| saves", saver.OutputText);
-        Assert.All(runs, run => Assert.Contains("B  included", run.OutputText, StringComparison.Ordinal));
+        Assert.All(runs, run => Assert.Contains("dpwa | Done: ", run.OutputText, StringComparison.Ordinal));
     }
 
     /// <summary>Starts OpenSSH's server on some machines, and lets everybody log in there. Skips the test if it is not installed.</summary>

@@ -5,11 +5,10 @@ Any other version gets a line in the log, and works if it has the members that D
 
 from __future__ import annotations
 
-import logging
 import re
 import sys
 
-from .._native.engine import tell
+from .._native.log import LOGGER
 
 #: The oldest and newest versions, as in the requirements files of the tests.
 TESTED = {
@@ -50,8 +49,7 @@ def tell_of_untested_versions() -> None:
             _told.add(package)
             untested.append(f"{package} {version} (tested: {oldest} to {newest})")
     if untested:
-        tell(
-            logging.INFO,
+        LOGGER.info(
             "Dpwa has not been tested with %s. To check this installation, run: dpwa selftest",
             ", ".join(untested),
         )

@@ -1,41 +1,19 @@
-"""Process-wide access to the engine: its library, environment, log messages and errors."""
+"""Process-wide access to the engine: its library, environment and errors."""
 
 from __future__ import annotations
 
 import contextlib
 import ctypes
-import logging
 import os
 import re
 import signal
 import sys
 import threading
-from collections.abc import Iterable, MutableMapping
-from typing import Any, Callable, TypeVar, overload
+from collections.abc import Iterable
+from typing import Callable, TypeVar, overload
 
 from . import abi, library, signals
-
-
-class _BesideBars(logging.LoggerAdapter):
-    """Clears tqdm's progress bars while it logs, so that a message gets a line of its own."""
-
-    is_muted = False  #: True in an island's ranks other than 0, which would duplicate its messages
-
-    def process(
-        self, msg: object, kwargs: MutableMapping[str, Any]
-    ) -> tuple[object, MutableMapping[str, Any]]:
-        return msg, kwargs  # The base class would discard the caller's ``extra``.
-
-    def log(self, level: int, msg: object, *arguments: Any, **options: Any) -> None:
-        if self.isEnabledFor(level) and not self.is_muted:
-            with _without_bars():
-                super().log(level, msg, *arguments, **options)
-
-
-LOGGER = _BesideBars(logging.getLogger("dpwa"), {})
-
-# Log events with this id or a higher one are decisions about the model.
-FIRST_DECISION = 100
+from .log import LOGGER
 
 # Python handles Ctrl-C only between native calls, so long waits are split into intervals of this
 # length.
@@ -147,46 +125,8 @@ def pass_messages() -> None:
     Each record has an ``event_name``, such as ``PeerFailed``.
     """
     while message := load().dpwa_log():
-        level, event, name, text = message.decode().split(" ", 3)
-        log = tell if int(event) >= FIRST_DECISION else LOGGER.log
-        log(int(level), "%s", text, extra={"event_name": name})
-
-
-def tell(level: int, message: str, *arguments: object, extra: dict[str, str] | None = None) -> None:
-    """Logs a decision that affects the model.
-
-    Python hides ``LOGGER.info`` by default. This message is printed anyway, unless the script has
-    chosen a logging level that hides it. For a warning, ``LOGGER.warning`` is enough.
-    """
-    logger = LOGGER.logger
-    if LOGGER.is_muted or _has_chosen_level(logger):
-        LOGGER.log(level, message, *arguments, extra=extra)
-        return
-
-    # Python's default level would hide the message, so bypass the level, but keep the handlers.
-    with _without_bars():
-        record = logger.makeRecord(
-            logger.name, level, __file__, 0, message, arguments, None, extra=extra
-        )
-        if logger.hasHandlers() or logging.lastResort is None:
-            logger.handle(record)
-        else:
-            # Without handlers, Python falls back to this one too, but only for warnings.
-            logging.lastResort.handle(record)
-
-
-def _has_chosen_level(logger: logging.Logger) -> bool:
-    """Returns whether the script has set a level for a logger, or has disabled logging."""
-    if logger.disabled or logging.root.manager.disable:
-        return True
-    return logger.level != logging.NOTSET or logging.root.level != logging.WARNING
-
-
-def _without_bars() -> contextlib.AbstractContextManager[None]:
-    tqdm = sys.modules.get("tqdm")
-    if tqdm is None:
-        return contextlib.nullcontext()
-    return tqdm.tqdm.external_write_mode()
+        level, _, name, text = message.decode().split(" ", 3)
+        LOGGER.log(int(level), "%s", text, extra={"event_name": name})
 
 
 def _close_sockets_after_fork(loaded: ctypes.CDLL) -> None:

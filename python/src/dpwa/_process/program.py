@@ -14,9 +14,12 @@ import multiprocessing
 import multiprocessing.util
 import os
 import sys
+import traceback
+from types import TracebackType
 from typing import Callable, NoReturn
 
 from .._native import engine
+from .._native.log import LOGGER
 
 # The ID of the process that has begun as a program. A forked child inherits it.
 _process: int | None = None
@@ -60,7 +63,7 @@ def begin(name: str | None) -> None:
 
 def skip() -> NoReturn:
     """Exits without the ``finally`` blocks, which might save an untrained model."""
-    engine.LOGGER.warning(
+    LOGGER.warning(
         "This program has succeeded before its command was restarted, so it exits without training."
     )
     prepare_abrupt_exit()
@@ -102,6 +105,23 @@ def _report_exit() -> None:
         report_success()
 
 
+def _report_mistakes_plainly() -> None:
+    """Keeps the traceback of an uncaught ConfigurationError for the log, as it explains nothing."""
+    print_exception = sys.excepthook
+
+    def report(
+        kind: type[BaseException], error: BaseException, frames: TracebackType | None
+    ) -> None:
+        if not isinstance(error, engine.ConfigurationError):
+            print_exception(kind, error, frames)
+            return
+        LOGGER.debug("%s", "".join(traceback.format_tb(frames)).rstrip())
+        LOGGER.error("%s", error)
+
+    sys.excepthook = report
+
+
 # This cannot wait for begin(), because sys.exit(main()) looks up the function before it trains.
 if "DPWA_HISTORY" in os.environ:
     _watch_exit_code()
+    _report_mistakes_plainly()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import collections
 
-from .._native.engine import LOGGER
+from .._native.log import LOGGER
 from ..data import Feed
 
 # Before a loop's first step, a prefetching wrapper or a GradScaler that searches for its scale

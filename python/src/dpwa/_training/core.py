@@ -14,7 +14,7 @@ from typing import Any, Callable
 import torch
 
 from .._native import abi
-from .._native.engine import LOGGER
+from .._native.log import LOGGER
 from .._native.signals import TerminationWatch
 from .._process import identity, machine
 from .._process.randomness import seed_all

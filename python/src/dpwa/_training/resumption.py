@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import json
-import logging
 import weakref
 from typing import Any, Callable, TypedDict
 
 import torch
 
 from .._native.abi import Plan
-from .._native.engine import LOGGER, tell
+from .._native.log import LOGGER
 from ..data import Feed, StreamState, plan_for
 from ..data._position import Position
 from ..islands._group import current_island
@@ -201,13 +200,11 @@ class Resumption:
         # restores its step or its scheduler, it means the same run.
         means_same_run = self._steps_done or restored or not will_train
         if saved["is_finished"] and not means_same_run:
-            tell(
-                logging.INFO,
+            LOGGER.info(
                 "The optimizer state comes from a finished run, so this worker starts a new run.",
             )
             return None
-        tell(
-            logging.INFO,
+        LOGGER.info(
             "This worker resumes the run from its checkpoint, at %.0f%%.",
             100 * saved["progress"],
         )

@@ -7,7 +7,7 @@ from typing import Callable
 
 import torch
 
-from .._native.engine import LOGGER
+from .._native.log import LOGGER
 from ..data import Feed
 
 # No GAN takes this many optimizer steps in a single iteration, and hardly any loop on a single

@@ -7,13 +7,12 @@ old ones. Dpwa overwrites only what the program has declared: the optimizers, an
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable, Iterator, Sequence
 
 import torch
 
 from .._native.abi import NO_MODEL, STALE_AVERAGES
-from .._native.engine import LOGGER, tell
+from .._native.log import LOGGER
 from ..adapters._averages import INNER
 from ..adapters._optimizers import known_weight_copies
 from ..adapters.pytorch import DpwaPyTorchAdapter
@@ -77,7 +76,7 @@ def _restart(pairs: list[tuple[torch.Tensor, torch.Tensor]], message: str) -> No
     for copy, weight in pairs:
         copy.data.copy_(weight)
     if pairs:
-        tell(logging.INFO, message)
+        LOGGER.info(message)
 
 
 def _find_undeclared_copies(

@@ -22,7 +22,7 @@ import torch.distributed as dist
 
 from .._frameworks import torch_internals
 from .._native.abi import ADD_TO_VARIANCE, READ, UPDATE
-from .._native.engine import LOGGER
+from .._native.log import LOGGER
 from .._native.staging import NO_BUFFERS, HostBuffers, Range
 from ._shards import is_distributed
 from ._staging import empty_bytes, next_power_of_two

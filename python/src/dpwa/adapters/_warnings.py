@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import torch
 
 from .._frameworks import torch_internals
-from .._native.engine import LOGGER
+from .._native.log import LOGGER
 
 MAX_LISTED_NAMES = 5
 

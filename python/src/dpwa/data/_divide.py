@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -12,7 +11,7 @@ import torch
 from torch.utils.data import BatchSampler, DataLoader, IterableDataset
 
 from .._frameworks import data_internals
-from .._native.engine import LOGGER, tell
+from .._native.log import LOGGER
 from .._process.identity import WorkerInfo
 from ..islands._group import Island, current_island
 from ._loaders import (
@@ -285,8 +284,7 @@ def _limit_prefetching(loader: DataLoader) -> None:
         return
     limit = max(DEFAULT_PREFETCH_FACTOR, MAX_PREFETCHED // loader.num_workers)
     if prefetch_factor_of(loader) > limit:
-        tell(
-            logging.INFO,
+        LOGGER.debug(
             "Lowering prefetch_factor to %d, so that the workers do not prefetch the same batches.",
             limit,
         )

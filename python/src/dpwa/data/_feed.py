@@ -8,7 +8,7 @@ from typing import Any
 
 from .._native import abi
 from .._native.abi import Plan
-from .._native.engine import LOGGER
+from .._native.log import LOGGER
 from .._process.identity import WorkerInfo
 from ..islands._group import current_island
 from ..worker import Worker

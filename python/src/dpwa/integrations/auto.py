@@ -17,14 +17,13 @@ The framework is only partly imported at that time, so the wrappers import the i
 from __future__ import annotations
 
 import functools
-import logging
 import re
 import sys
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
 from .. import launch
-from .._native.engine import tell
+from .._native.log import LOGGER
 from .._patches import patch_module
 from .._patches.members import wrap
 from .._process import identity, nesting
@@ -68,8 +67,7 @@ def _applies() -> bool:
     if _uses_dpwa_itself():
         return False
     if identity.rank_in_island() == 0:
-        tell(
-            logging.INFO,
+        LOGGER.debug(
             "Dpwa was applied automatically: this Trainer is a worker of the run. To turn that "
             "off, set DPWA_AUTO=0.",
         )
@@ -188,8 +186,7 @@ def _replace_hardware(arguments: dict[str, Any]) -> None:
 
 def _warn_of_max_steps(ranks: int, max_steps: int) -> None:
     if ranks > 1 and max_steps > 0 and "ddp_ranks" not in with_environment():
-        tell(
-            logging.WARNING,
+        LOGGER.warning(
             "max_steps counts the steps of all workers together. If it was written for %d devices, "
             "set DPWA_DDP_RANKS=%d.",
             ranks,

@@ -23,7 +23,7 @@ import torch
 
 from .._native import received
 from .._native.abi import HISTORY
-from .._native.engine import LOGGER
+from .._native.log import LOGGER
 from .._native.received import MalformedError, pack, unpack
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ import socket
 from typing import TYPE_CHECKING, Callable, Generic, NamedTuple, TypeVar, cast
 
 from .._native import received
-from .._native.engine import LOGGER, tell
+from .._native.log import LOGGER
 from . import followers
 from .files import exists, has_stamp, stamp_of
 
@@ -257,7 +257,7 @@ class MainProcessRole(abc.ABC, Generic[State]):
         else:
             level = logging.WARNING
             reason = "has stopped"
-        tell(
+        LOGGER.log(
             level,
             "This worker writes the checkpoints and logs from step %d on, because the main process "
             "%s. Any that were due in between are missing, also as candidates for the best model.",

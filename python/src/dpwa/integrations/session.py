@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import enum
-import logging
 from collections.abc import Iterable, Sequence
 from typing import Any, Callable
 
@@ -11,7 +10,8 @@ import torch
 
 from .. import launch
 from .._native import abi
-from .._native.engine import ConfigurationError, tell
+from .._native.engine import ConfigurationError
+from .._native.log import LOGGER
 from .._process import identity
 from .._process.options import OPTIONS, with_environment
 from .._training.core import Stage, TrainingCore
@@ -157,8 +157,7 @@ class Session:
             return 1
 
         if obstacle:
-            tell(
-                logging.INFO,
+            LOGGER.debug(
                 "Each worker keeps the gradient accumulation of %d, because %s. %s does not "
                 "override this.",
                 accumulation,
@@ -170,8 +169,7 @@ class Session:
         if self._training_options.get("scale_lr") is False:
             doubt = "scale_lr is off"  # with absent workers, the additional steps need a lower rate
         if doubt and not self._divide_accumulation:
-            tell(
-                logging.INFO,
+            LOGGER.debug(
                 "Each worker keeps the gradient accumulation of %d, because %s. To divide it "
                 "anyway, set %s.",
                 accumulation,
@@ -180,8 +178,7 @@ class Session:
             )
             return 1
 
-        tell(
-            logging.INFO,
+        LOGGER.debug(
             "Gradient accumulation: %d instead of %d on each worker, so the run has %d times the "
             "optimizer steps and up to %d times the traffic. To keep it, set %s.",
             accumulation // split,
@@ -316,8 +313,7 @@ class Session:
                 "incomplete, and no peer or relay has a model of this experiment. Check the "
                 "path. If only one machine has the checkpoint, start that one first."
             )
-        tell(
-            logging.INFO,
+        LOGGER.info(
             "The checkpoint %s does not exist here, or no longer does. This worker continues "
             "from the run's model instead.",
             self.vanished_checkpoint,

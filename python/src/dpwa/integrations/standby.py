@@ -21,7 +21,7 @@ import weakref
 from collections.abc import Iterator
 from typing import NoReturn
 
-from .._native.engine import LOGGER
+from .._native.log import LOGGER
 from .._native.signals import TerminationWatch
 from .._process import machine, program
 from .._training.core import TrainingCore

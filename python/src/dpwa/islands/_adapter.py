@@ -11,8 +11,8 @@ from typing import Any, Callable, SupportsFloat, TypeVar
 import torch
 
 from .._native import abi
-from .._native.engine import LOGGER
 from .._native.library import ModelTensor
+from .._native.log import LOGGER
 from .._native.merge import Merge, MergeCore, MergeState
 from .._native.staging import Request
 from .._worker.core import Drawn, WorkerCore

@@ -19,6 +19,7 @@ import torch
 import torch.distributed as dist
 
 from .._native import engine
+from .._native.log import LOGGER
 from .._process import identity
 
 # Ranks wait during a state transfer and the final merge, which can exceed the ten minutes that
@@ -219,7 +220,7 @@ class Island:
             with contextlib.suppress(RuntimeError):
                 work.wait(datetime.timedelta(milliseconds=engine.PIECE_MS))
             if purpose and time.monotonic() - began > WARNING_SECONDS:
-                engine.LOGGER.logger.warning(
+                LOGGER.logger.warning(
                     "Rank %d of this island has been waiting for %d s to %s. Make sure that all "
                     "ranks of the island make the same call.",
                     self.rank,
@@ -243,7 +244,7 @@ def current_island() -> Island:
     world = _process_group_of_island()
     if world is not _current.world:
         _current = Island(world)
-        engine.LOGGER.is_muted = _current.rank > 0
+        LOGGER.is_muted = _current.rank > 0
     return _current
 
 

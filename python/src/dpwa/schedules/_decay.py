@@ -6,7 +6,7 @@ import functools
 from collections.abc import Iterator
 from typing import Callable
 
-from .._native.engine import LOGGER
+from .._native.log import LOGGER
 from ..adapters._averages import module_of
 
 # The methods that update a moving average.

@@ -16,8 +16,8 @@ import torch
 from torch.optim import Optimizer
 
 from .._native import abi
-from .._native.engine import LOGGER
 from .._native.library import STATISTICS
+from .._native.log import LOGGER
 from ..factors import StepFactors, scaled_betas
 from ._foreign import ForeignOptimizer
 from ._groups import ParamGroup, setting_like

@@ -15,7 +15,7 @@ from torch.optim.lr_scheduler import LambdaLR
 
 from .._frameworks import torch_internals
 from .._native import engine
-from .._native.engine import LOGGER
+from .._native.log import LOGGER
 from ..data._position import TOLERANCE
 from ._groups import ParamGroup, set_rates
 from ._length import declared_length, ends_near

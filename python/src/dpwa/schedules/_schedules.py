@@ -9,7 +9,7 @@ import torch
 from torch.optim.lr_scheduler import LambdaLR, LRScheduler
 
 from .._frameworks import require_members
-from .._native.engine import LOGGER
+from .._native.log import LOGGER
 from ..data import Feed, steps_per_epoch
 from ..data._position import TOLERANCE, Position
 from ..islands._group import current_island

@@ -49,7 +49,7 @@ internal sealed record RunProgressed(RunProgress? Progress) : LaunchEvent;
 internal sealed record WorkerExited(string Worker, int ExitCode, WorkerOutcome Outcome) : LaunchEvent;
 
 /// <summary>All workers have ended. This is the last event.</summary>
-/// <param name="Summaries">The summaries of the runs that the workers have ended, oldest first.</param>
+/// <param name="Summaries">The summaries of the workers' runs, oldest first, as <see cref="Hosting.WorkerReports"/> stores them.</param>
 internal sealed record GroupFinished(IReadOnlyList<WorkerResult> Results, IReadOnlyList<string> Summaries) : LaunchEvent;
 
 internal enum WorkerOutcome

@@ -5,6 +5,7 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Hosting;
+using Dpwa.Monitoring;
 using Dpwa.Ranks;
 using Dpwa.Storage;
 
@@ -239,6 +240,7 @@ internal sealed class WorkerProcess
         variables[WorkerGroup.RestartCountVariable] = $"{restartCount}";
         variables[LaunchRecord.Variable] = _group.Record;
         variables[WorkerReports.Variable] = _group.Reports?.Folder;
+        variables[StandardError.LogsVariable] = _group.Logs;
         variables[LaunchedProgram.Variable] = History?.Folder;
         variables[WorkerReports.StartVariable] = $"{DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()}";
     }

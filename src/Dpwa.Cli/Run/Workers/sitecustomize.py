@@ -45,16 +45,16 @@ LAUNCHERS = ("accelerate", "accelerate.commands.launch", "conda")
 TORCH_SEED = 2**32
 
 WAITING = (
-    "dpwa: Waiting until this machine's first worker has prepared its data. To skip that, pass "
-    "--no-stagger."
+    "dpwa: debug: Waiting until this machine's first worker has prepared its data. To skip that, "
+    "pass --no-stagger."
 )
 
 NOT_INSTALLED = (
-    "dpwa: The package dpwa is not installed for %s, so this program cannot join the run."
+    "dpwa: error: The package dpwa is not installed for %s, so this program cannot join the run."
 )
 
 NOT_JOINED = """\
-dpwa: This program takes optimizer steps without having joined the run, so each worker trains a \
+This program takes optimizer steps without having joined the run, so each worker trains a \
 model of its own.
 Only Ultralytics YOLO and the Trainers of Hugging Face and Lightning join by themselves. Add these \
 lines to a loop of your own, or one of Accelerate or Fabric:

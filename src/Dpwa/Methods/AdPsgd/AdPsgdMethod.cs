@@ -228,6 +228,6 @@ internal sealed class AdPsgdMethod : IMethod
             return;
         _hasSeenNonIid = true;
         if (_replica.Layout.Tensors.Any(static tensor => tensor.IsNeverNegative))
-            _context.Log.Visible.BatchNormWithOwnData();
+            _context.Log.BatchNormWithOwnData();
     }
 }

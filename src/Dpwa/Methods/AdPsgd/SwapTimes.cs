@@ -77,7 +77,7 @@ internal sealed class SwapTimes(WorkerContext context, WorkerPolicies policies)
             isLinkSlow = _slowSwaps > 1 && _slowPeriod >= MinSlowPeriod;
         }
 
-        if (isLinkSlow && context.Log.Visible.Once("slow swaps") is { } log && MethodChoice.MayUseSparse(context.Options))
+        if (isLinkSlow && context.Log.Once("slow swaps") is { } log && MethodChoice.MayUseSparse(context.Options))
             log.SwapsAreSlow();
     }
 

@@ -151,7 +151,7 @@ internal sealed class AnchorDownload(
         else if (!copied.Failure.IsNormal)
         {
             string name = context.NameOf(peer.Id);
-            context.Log.Visible.Sometimes("transfer failed", name)?.StateTransferFailed(name, copied.Failure.Text);
+            context.Log.Sometimes("transfer failed", name)?.StateTransferFailed(name, copied.Failure.Text);
         }
     }
 

@@ -225,7 +225,7 @@ internal sealed class MethodRunner
         if (_hasWholeAnchor)
             SendLedger();
         if (_schedule.IsBehind && Workers > 1)
-            _context.Log.Visible.Once("rare visits")?.VisitsAreRare(StepsPerVisit, _method.VisitInterval);
+            _context.Log.Once("rare visits")?.VisitsAreRare(StepsPerVisit, _method.VisitInterval);
         _cycles.CountVisits(round.Count);
     }
 
@@ -236,7 +236,7 @@ internal sealed class MethodRunner
         DiscardedUpdate? discarded = Interlocked.Exchange(ref _discarded, null);
         if (discarded is null)
             return;
-        _context.Log.Visible.Sometimes("own updates")?.OwnUpdatesDiscarded(discarded.Tensor, DecisionLog.Times(discarded.TimesUsual));
+        _context.Log.Sometimes("own updates")?.OwnUpdatesDiscarded(discarded.Tensor, DecisionLog.Times(discarded.TimesUsual));
     }
 
     /// <summary>Applies the pending changes of a block to the live model, and visits it if that is due.</summary>

@@ -47,7 +47,7 @@ internal sealed class OneWayEnd(
             return;
         if (streams.Neighbors is not { Sources: > 0 } neighbors || !runner.HasAnchor)
         {
-            context.Log.Visible.CannotHandOver("it no longer exchanges updates with a peer");
+            context.Log.CannotHandOver("it no longer exchanges updates with a peer");
             return;
         }
 
@@ -58,9 +58,9 @@ internal sealed class OneWayEnd(
 
         // A stream that breaks drops its queue, so an empty queue alone proves nothing.
         if (neighbors.Sources == 0)
-            context.Log.Visible.CannotHandOver("it has lost its connection");
+            context.Log.CannotHandOver("it has lost its connection");
         else if (!hasFitted || neighbors.IsSending(sentAt))
-            context.Log.Visible.CannotHandOver("a link is too slow");
+            context.Log.CannotHandOver("a link is too slow");
         else
             heartbeats.Publish(static self => self with { Resets = self.Resets - 1 });
     }

@@ -36,7 +36,7 @@ internal sealed class OneWayHost(
     public required MethodJoin Join { get; init; }
 
     /// <summary>null unless the method is sparse gossip.</summary>
-    public FastLinkAdvice? Advice { get; init; }
+    public LinkAdvice? Advice { get; init; }
 
     public MethodRunner Runner => runner;
 
@@ -180,6 +180,6 @@ internal sealed class OneWayHost(
         if (runner.IsAlone)
             history.ForgetUnsent();
         if (streams.IsSlowReceiver)
-            context.Log.Visible.Once("missed messages")?.MissesMessages();
+            context.Log.Once("missed messages")?.MissesMessages();
     }
 }

@@ -29,6 +29,9 @@ internal static class Gathering
         HashSet<int> present = [.. keeper.Leases.Select(lease => lease.Rank)];
         long start = keeper.Time.GetTimestamp();
         bool hasSaidWait = false;
+
+        // With a relay, machines come whenever they like, so it is no news who is there already.
+        Action<string> sayIfWaiting = limit > TimeSpan.Zero ? say : static _ => { };
         for (; !ct.IsCancellationRequested && !keeper.Lost.IsCompleted; await Task.Delay(Pause, keeper.Time, CancellationToken.None))
         {
             RankAnswer[] answers = [.. keeper.Replies.Select(reply => reply.Answer).OfType<RankAnswer>()];
@@ -36,7 +39,7 @@ internal static class Gathering
 
             // A machine that joins a running training has not waited for anyone, so it does not list the others.
             if (hasSaidWait || !hasStarted)
-                ReportNewWorkers(answers, present, workers, say);
+                ReportNewWorkers(answers, present, workers, sayIfWaiting);
             if (hasStarted || present.Count >= workers || keeper.Stopped.IsCompleted)
                 return;
 
@@ -48,7 +51,7 @@ internal static class Gathering
             {
                 if (limit > TimeSpan.Zero && answers is [])
                     throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(keeper.Replies.First())}");
-                say($"The run starts with {present.Count} of {workers} workers. The others can still join later.");
+                sayIfWaiting($"The run starts with {present.Count} of {workers} workers. The others can still join later.");
                 return;
             }
 

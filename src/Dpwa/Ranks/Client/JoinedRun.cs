@@ -1,6 +1,7 @@
 using Dpwa.Configuration;
 using Dpwa.Discovery;
 using Dpwa.Hosting;
+using Dpwa.Monitoring;
 using Dpwa.Storage;
 using Dpwa.Transport;
 using Dpwa.Transport.Sockets;
@@ -77,7 +78,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     public IReadOnlyList<string> Names => [.. _saved.Record.Leases.Select(lease => lease.Name)];
 
     /// <summary>Messages for the user about what was decided.</summary>
-    public List<string> Notes { get; } = [];
+    public List<MessageLine> Notes { get; } = [];
 
     /// <inheritdoc cref="LeaseKeeper.Lost"/>
     public Task<RankLease> Lost => _leaseKeeper.Lost;
@@ -123,9 +124,9 @@ internal sealed class JoinedRun : IAsyncDisposable
             joined = new JoinedRun(request, saved, local, settings, writeConfig);
 
             if (request.Note is { } note)
-                joined.Notes.Add(note);
+                joined.Notes.Add(MessageLine.Information(note));
             if (settings.Source is { } file)
-                joined.Notes.Add($"This run uses the settings in {file}, except for its workers and encryption.");
+                joined.Notes.Add(MessageLine.Debug($"This run uses the settings in {file}, except for its workers and encryption."));
             if (saved.Record.IsFinished)
                 await joined.ReopenAsync();
             joined.OpenRankServer();
@@ -275,12 +276,15 @@ internal sealed class JoinedRun : IAsyncDisposable
         if (_settings.Run is not "")
         {
             string verb = HadStarted ? "continues" : "starts";
-            Notes.Add($"This {verb} {Words.Run(_settings.Run)}.");
+            Notes.Add(MessageLine.Debug($"This {verb} {Words.Run(_settings.Run)}."));
         }
 
         string workers = _request.Token.Workers > 1 ? "workers" : "worker";
         string share = $"{string.Join(", ", Names)} ({count} of {_request.Token.Workers} {workers})";
-        Notes.Add(isRejoining ? $"This machine rejoins as {share}." : $"This machine runs {share}.");
+        if (isRejoining)
+            Notes.Add(MessageLine.Information($"This machine rejoins as {share}."));
+        else
+            Notes.Add(MessageLine.Debug($"This machine runs {share}."));
     }
 
     private void Remember(IEnumerable<PeerStatus> peers)

@@ -89,7 +89,7 @@ internal sealed class HostedRun : IEndpointOwner
     public bool HasHadFiles =>
         IsUnreadable || _endFile is { IsOnDisk: true } || Relay.ModelStore is { Saved.Run: > 0 } or { CanContinue: false };
 
-    private WorkerLog Log => Relay.Endpoint.Log.Visible;
+    private WorkerLog Log => Relay.Endpoint.Log;
 
     public void WriteRunHeader(ref WireWriter writer) => Relay.WriteRunHeader(ref writer);
 

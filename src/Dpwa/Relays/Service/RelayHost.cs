@@ -112,7 +112,7 @@ internal sealed class RelayHost : IEndpointOwner
     {
         duplex.Dispose();
         Endpoint.CountRejection(FailureKind.Busy);
-        Endpoint.Log.Visible.Sometimes("too many connections")?.TooManyConnections(MaxConnections);
+        Endpoint.Log.Sometimes("too many connections")?.TooManyConnections(MaxConnections);
     }
 
     private RpcEndpoint? Route(Link link)
@@ -164,7 +164,7 @@ internal sealed class RelayHost : IEndpointOwner
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            Endpoint.Log.Visible.Sometimes("open", name)?.CannotOpenRun(e.Message);
+            Endpoint.Log.Sometimes("open", name)?.CannotOpenRun(e.Message);
             throw CloseFrames.Send(client.Duplex, CloseReason.Unreadable, "the relay cannot read the files of the run");
         }
     }

@@ -83,7 +83,7 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
     /// <summary>The model in memory; <see cref="NoModel"/> if there is none, or a download is overwriting it.</summary>
     private ModelOffer Held => _copy?.Offer ?? NoModel;
 
-    private WorkerLog Log => endpoint.Log.Visible;
+    private WorkerLog Log => endpoint.Log;
 
     /// <summary>Loads the checkpoint, if there is one, and starts. Call it before the relay answers a worker.</summary>
     public static void Start(Relay relay, KeptFile file, TimeSpan interval)

@@ -53,7 +53,7 @@ internal static class LinkEndReport
     private static void ReportRefused(RpcEndpoint endpoint, Link link, in Failure failure)
     {
         string subject = $"{link.Duplex.Source} {failure.CloseReason} {failure.Kind}";
-        endpoint.Log.Visible.Sometimes("refused", subject)?.ClientRefused(link.Duplex.Remote, failure.Sentence);
+        endpoint.Log.Sometimes("refused", subject)?.ClientRefused(link.Duplex.Remote, failure.Sentence);
     }
 
     private static void NoteGoodbye(RpcEndpoint endpoint, Link link)

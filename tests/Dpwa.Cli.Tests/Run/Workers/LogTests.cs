@@ -126,7 +126,7 @@ public sealed partial class LogTests : CommandTest
             .Where(match => match.Success)
             .Sum(match => int.Parse(match.Groups[1].Value, CultureInfo.InvariantCulture));
         Assert.Equal(200000, missing + dpwa.Output.All.Count(line => line == "w1   | "));
-        Assert.Contains(dpwa.Output.All, line => line.StartsWith("| w1 ", StringComparison.Ordinal));
+        Assert.Contains(dpwa.Output.All, line => line.StartsWith("dpwa | Done: ", StringComparison.Ordinal));
         Assert.Equal(200000, File.ReadLines(Folder["dpwa-logs/w1.log"]).Count());
     }
 

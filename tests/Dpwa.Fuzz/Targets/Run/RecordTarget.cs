@@ -37,7 +37,9 @@ internal sealed class RecordTarget : FuzzTarget
         EndRules.Next(
             MergeView.Of(record.ToSnapshot(), awaitsSuspects: true), (EndEvent)(input.Length % Enum.GetValues<EndEvent>().Length));
         FinalModel? final = theirs.Entries.Select(one => one.Entry.Announced).FirstOrDefault();
-        RunSummary summary = Summaries.Of(record.ToSnapshot(), ["w1", "w2"], new(), final, endedBy: null, TimeSpan.FromMinutes(1));
+        FinalTotals totals = final?.Totals ?? new FinalTotals(TimeSpan.FromMinutes(1), TimeSpan.Zero, double.NaN);
+        RunSummary summary = Summaries.Of(record.ToSnapshot(), ["w1", "w2"], new(), final, endedBy: null, totals);
+        ForPeople.Check(string.Join('\n', LastLines.Of(summary)), lines: true, longest: 2000 + 4 * input.Length);
         ForPeople.Check(summary.ToString(), lines: true, longest: 2000 + 4 * input.Length);
 
         byte[] own = MembershipFormat.Encode(record.ToMessage());

@@ -59,7 +59,12 @@ internal sealed class MergeChecker(Evidence evidence)
                 $"the merge leaves out [{string.Join(' ', missing[worker])}] instead of [{string.Join(' ', outliers)}]");
         }
 
-        Assert.Equal(missing.Count(some => some.Length > 0), evidence.Plan.Logs.Of(nameof(LogMessages.RunEndedShort)).Length);
+        // Each worker warns once of the missing ones, except that the saver has a line for each reason.
+        int warnings = evidence.Plan.Logs.Of(nameof(LogMessages.RunEndedShort)).Count(line => !$"{line}".Contains("The model lacks"));
+        int warners = missing.Count(some => some.Length > 0);
+        MergeResult? saver = results.FirstOrDefault(result => result is { Saves: true });
+        int reasons = saver?.Summary.Missed.CountBy(one => one.Contribution).Count() ?? 0;
+        Assert.Equal(warners + Math.Max(0, reasons - 1), warnings);
         evidence.Count(Occurrence.OutlierInMerge, isObvious);
     }
 

@@ -10,7 +10,7 @@ import enum
 import math
 from typing import TYPE_CHECKING, Callable
 
-from ..._native.engine import LOGGER
+from ..._native.log import LOGGER
 from ..session import Session
 from . import internals, package
 

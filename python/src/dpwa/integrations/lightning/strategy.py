@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from torch.utils.data import SequentialSampler
 
 from ..._frameworks import require_members
-from ..._native.engine import LOGGER
+from ..._native.log import LOGGER
 from ..._process import identity
 from ...data import share_of
 from ...training import Training

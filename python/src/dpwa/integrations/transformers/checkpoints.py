@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from ..._native.engine import LOGGER
+from ..._native.log import LOGGER
 from ..._training.rollback import Checkpoint, LoadedCheckpoint, state_in
 from ..files import is_url
 

@@ -12,7 +12,7 @@ from typing import Callable, NamedTuple
 from transformers import Trainer
 
 from ..._native import received
-from ..._native.engine import LOGGER
+from ..._native.log import LOGGER
 from ..._patches.members import replaced
 from ..._process import identity
 from .. import standby

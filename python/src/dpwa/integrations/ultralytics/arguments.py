@@ -16,7 +16,7 @@ ONE_GPU_EACH = (
 
 def refuse(problem: str) -> NoReturn:
     """Ends the program without a stack trace, because the user has to change its arguments."""
-    sys.exit(f"dpwa: {problem}")
+    sys.exit(f"dpwa: error: {problem}")
 
 
 def require_supported(args: SimpleNamespace) -> None:

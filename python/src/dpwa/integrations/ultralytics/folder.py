@@ -12,7 +12,6 @@ import contextlib
 import copy
 import glob
 import json
-import logging
 import secrets
 import tempfile
 import zipfile
@@ -24,7 +23,7 @@ from ultralytics.cfg import get_save_dir
 from ultralytics.engine.trainer import BaseTrainer
 from ultralytics.utils import YAML
 
-from ..._native.engine import LOGGER, tell
+from ..._native.log import LOGGER
 from ..._patches.members import replaced
 from ..._process import machine
 from ...training import Training
@@ -88,8 +87,7 @@ class RunFolder:
         if trainer.resume:
             atomic.copy_files(self._usual_path(), self._private, [RESULTS, BEST, LAST])
         trainer.args.save_dir = str(self._private)
-        tell(
-            logging.INFO,
+        LOGGER.debug(
             "The main process writes YOLO's run folder. This worker's folder is only temporary, "
             "unless it gets that role.",
         )

@@ -13,7 +13,7 @@ from ultralytics.utils.torch_utils import unwrap_model
 
 from ..._frameworks import require_members
 from ..._native import received
-from ..._native.engine import LOGGER
+from ..._native.log import LOGGER
 from ..._patches.members import replaced
 from ..._process import nesting
 from ..._training.resumption import KEY
@@ -22,7 +22,7 @@ from .. import standby
 from ..history import History, HistoryPart
 from ..overrides import Function
 from ..session import LoopEnd, Session
-from . import arguments, epochs, internals
+from . import arguments, console, epochs, internals
 from .callbacks import Callbacks
 from .folder import RunFolder
 from .results import Results
@@ -50,6 +50,7 @@ class YoloWorker:
         self._session = Session()
         self._session.is_unchanged_program = True
         self._callbacks = Callbacks(trainer, self._session.is_main)
+        console.set_role(self._session.is_main)
         self._results = Results()
         #: Undoes the patches that last as long as a training.
         self._patches = contextlib.ExitStack()
@@ -180,6 +181,7 @@ class YoloWorker:
         session.begin(resumed_step=0, has_tracker=True)
 
         self._steps = Steps(trainer, training, len(divided), self._patches)
+        self._patches.enter_context(console.whole_epoch_bars())
         self._loader = epochs.EpochLoader(trainer, session)
         trainer.train_loader = self._loader
         stopping = HistoryPart("Early stopping", self._export_stopping, self._import_stopping)
@@ -238,6 +240,7 @@ class YoloWorker:
             self._folder.leave()
             trainer.stopper.patience = math.inf
         self._callbacks.set_role(is_main)
+        console.set_role(is_main)
 
     def validate(self, original: Function) -> object:
         """Validates a copy of the moving average.

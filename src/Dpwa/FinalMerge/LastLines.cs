@@ -1,0 +1,183 @@
+using Dpwa.Configuration;
+using Dpwa.Monitoring;
+using static Dpwa.Monitoring.MessageLine;
+using static System.FormattableString;
+
+namespace Dpwa.FinalMerge;
+
+/// <summary>Writes the last lines of a run: its time, the gain from the other workers, what was read, and where the model is.</summary>
+/// <remarks>A healthy run has four lines, which fit into 80 columns behind the launcher's prefix. Each problem adds a warning.</remarks>
+internal static class LastLines
+{
+    /// <summary>Below this ratio of throughputs, the other workers were hardly worth it, and the user is told why.</summary>
+    private const double GoodRatio = 1.2;
+
+    /// <summary>The number of workers up to which each one's share is listed.</summary>
+    private const int MaxShares = 4;
+
+    /// <summary>Workers always overlap a little. A smaller share of repeated samples is not mentioned.</summary>
+    private const double MinRepeatedShare = 0.05;
+
+    // A smaller loss of updates is not worth a line.
+    private const double MinMissingShare = 0.01;
+    private const double MinMissingSteps = 20;
+
+    public static IEnumerable<MessageLine> Of(RunSummary run)
+    {
+        bool isDone = run.Outcome is RunOutcome.Completed or RunOutcome.Finished;
+        if (!isDone)
+            yield return Warning(run.Headline);
+        if (run.Outcome is RunOutcome.Left or RunOutcome.AlreadyEnded)
+            yield break;
+
+        yield return Information(isDone ? $"Done: {Times(run)}" : Times(run));
+        if (Gain(run) is { } gain)
+            yield return Information(gain);
+        yield return Information(string.Join("; ", Facts(run)));
+        foreach (string warning in Absences(run).Concat(Warnings(run)))
+            yield return Warning(warning);
+        foreach (MessageLine line in WhereModelIs(run))
+            yield return line;
+    }
+
+    /// <summary>Returns what the other workers have added to the fastest one; null if that is not known.</summary>
+    public static string? Gain(RunSummary run)
+    {
+        if (Trainers(run) is [var only] && run.Workers.Count > 1)
+            return $"No gain from other workers, because only {only.Name} has trained";
+        if (run.Sharing.Competitors is [_, ..] competitors)
+        {
+            string who = competitors.Length == 2 ? string.Join(" and ", competitors) : $"{competitors.Length} workers";
+            return $"{who} shared {(run.Sharing.IsGpu ? "a GPU" : "their cores")}, so the gain over one worker is unknown";
+        }
+
+        if (run.Throughput is not { } throughput || run.Workers.Count == 1)
+            return null;
+        string ratio = Invariant($"{throughput.Ratio:0.0} × the {UnitOf(run)} per second of the fastest worker");
+        if (Math.Round(throughput.Ratio, 1) < GoodRatio)
+            return $"Only {ratio}, mainly because {Cause(throughput.Loss, run)}";
+        if (run.Sharing.CoresDividedWith(throughput.Fastest) is { } cores)
+            return $"{ratio} (on {throughput.Fastest.Processors.CpuCount} of {cores} cores)";
+        return ratio;
+    }
+
+    /// <summary>Returns the reasons to doubt the final model.</summary>
+    public static IEnumerable<string> Warnings(RunSummary run)
+    {
+        if (run.MissingShare >= MinMissingShare && run.MissingShare * run.Workers.Sum(worker => worker.Steps) > MinMissingSteps)
+            yield return Invariant($"The model lacks about {100 * run.MissingShare:0} % of the updates.");
+        if (run.HasMixedData)
+            yield return $"The workers' data differed, so check the model. Likely causes: {Wording.Current.CausesOfOtherData}.";
+        if (run.SilenceWarning is { } warning)
+            yield return warning;
+    }
+
+    public static IEnumerable<MessageLine> WhereModelIs(RunSummary run)
+    {
+        if (run.SavedTo is not null)
+        {
+            yield return Information($"{(run.IsFinal ? "Saved" : "Unfinished model saved")} by {Saver(run)}: {run.SavedTo}");
+        }
+        else if (run.HaveSavesFailed)
+        {
+            yield return Warning($"Every attempt to save {run.ModelName} has failed.");
+            if (run.RescueFile is not null)
+                yield return Information($"Its weights are in the rescue file {run.RescueFile}");
+        }
+        else if (run.SavedBy is not null)
+        {
+            // Programs may save with functions of which Dpwa learns nothing.
+            string copy = run.RescueFile is null ? "" : $"; a copy is in {run.RescueFile}";
+            yield return Information($"{Saver(run)} passed {run.ModelName} to your program{copy}");
+        }
+    }
+
+    private static string Times(RunSummary run)
+    {
+        string training = $"{Words.Duration(run.Duration - run.StartupTime)} of training";
+        return run.StartupTime < TimeSpan.FromSeconds(1) ? training : $"{training} after {Words.Duration(run.StartupTime)} of start-up";
+    }
+
+    private static string Cause(MainLoss loss, RunSummary run)
+    {
+        string percent = Invariant($"{100 * loss.Amount:0} %");
+        return loss.Kind switch
+        {
+            Bottleneck.SlowWorker => Invariant($"{loss.Worker} was {loss.Amount:0.0} times slower"),
+            Bottleneck.Link => $"{loss.Worker} waited for its link for {percent} of the time. Longer steps or a faster link would help",
+            Bottleneck.Repeats => $"{percent} of the {UnitOf(run)} were repeats, as after an outage or on a slow link",
+            Bottleneck.End when run.MergeTime > 0.5 * loss.Amount * (run.Duration - run.StartupTime) =>
+                $"the final merge took {Words.Duration(run.MergeTime)}. A faster link or a longer run would help",
+            Bottleneck.End => $"{loss.Worker} waited for {percent} of the time for the others to finish",
+            Bottleneck.Absence => $"{loss.Worker} was absent for {percent} of the time",
+            _ => $"{loss.Worker} paused for {percent} of the time, as for evaluations or checkpoints",
+        };
+    }
+
+    private static IEnumerable<string> Facts(RunSummary run)
+    {
+        yield return Shares(run);
+        if (run.PlannedSamples + run.SamplesRead > 0)
+            yield return Coverage(run);
+        if (run.Loss is { } loss)
+            yield return Invariant($"loss {loss:G4}");
+    }
+
+    private static string Shares(RunSummary run)
+    {
+        WorkerShare[] trainers = Trainers(run);
+        if (trainers is [])
+            return "No steps";
+
+        bool hasSamples = trainers.Any(worker => worker.Samples > 0);
+        long[] work = [.. trainers.Select(worker => hasSamples ? worker.Samples : worker.Steps)];
+        double[] percents = [.. work.Select(own => 100.0 * own / work.Sum())];
+        if (trainers.Length > MaxShares)
+            return Invariant($"{trainers.Length} workers, from {percents.Min():0} to {percents.Max():0} % each");
+        return string.Join(", ", trainers.Zip(percents, (worker, percent) => Invariant($"{worker.Name} {percent:0} %")));
+    }
+
+    private static string Coverage(RunSummary run)
+    {
+        string verb = run.Unit == "steps" ? "taken" : "read";
+        long? unread = run.Unit == "steps" ? run.PlannedSamples - run.SamplesRead : run.SamplesUnread;
+        if (unread is null)
+            return Invariant($"{run.SamplesRead:N0} {run.Unit} counted, coverage unknown");
+        if (unread > 0)
+            return Invariant($"{run.SamplesRead:N0} of {run.PlannedSamples:N0} {run.Unit} {verb}");
+
+        double repeated = (double)run.SamplesReadTwice / run.SamplesRead;
+        string repeats = repeated < MinRepeatedShare ? "" : Invariant($", and {100 * repeated:0} % again");
+        return $"all {run.Unit} {verb}{repeats}";
+    }
+
+    private static IEnumerable<string> Absences(RunSummary run)
+    {
+        foreach (IGrouping<Contribution, WorkerShare> group in run.Missed.GroupBy(worker => worker.Contribution))
+        {
+            string names = Words.Workers([.. group.Select(worker => worker.Name)]);
+            string sequel = run.Outcome == RunOutcome.Completed ? ", and the rest finished the run" : "";
+            yield return group.Key switch
+            {
+                Contribution.Absent => $"{names} never joined{sequel}.",
+                Contribution.Gone => $"{names} exited before the end{sequel}.",
+                Contribution.Silent => $"{names} stopped responding{sequel}.",
+                Contribution.Stale => $"The final merge left out {names}, whose weights were stale.",
+                Contribution.Outlier => $"The final merge left out {names}, whose weights were outliers.",
+                _ => $"The final merge left out {names}, which was still training, slow or unreachable.",
+            };
+        }
+    }
+
+    /// <summary>Returns the saver's name, and its machine if the run has several.</summary>
+    private static string Saver(RunSummary run)
+    {
+        string? host = run.Workers.FirstOrDefault(worker => worker.Name == run.SavedBy)?.Host;
+        bool hasOtherHost = run.Workers.Any(worker => worker.Host is not "" && worker.Host != host);
+        return hasOtherHost && host is [_, ..] ? $"{run.SavedBy} on {host}" : $"{run.SavedBy}";
+    }
+
+    private static WorkerShare[] Trainers(RunSummary run) => [.. run.Workers.Where(worker => worker.Steps > 0)];
+
+    private static string UnitOf(RunSummary run) => run.SamplesRead > 0 ? run.Unit : "steps";
+}

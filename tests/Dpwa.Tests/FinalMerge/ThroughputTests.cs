@@ -1,0 +1,159 @@
+using Dpwa.FinalMerge;
+using Dpwa.Membership;
+using Dpwa.Tests.Runs;
+using Dpwa.Training;
+
+namespace Dpwa.Tests.FinalMerge;
+
+/// <summary>The summary says what the other workers have added to the fastest one, or why they have not.</summary>
+public sealed class ThroughputTests
+{
+    private static readonly TimeSpan Startup = TimeSpan.FromSeconds(46);
+
+    /// <summary>A worker with 1,000 steps of 8 samples in 100 s.</summary>
+    private static readonly WorkerEntry First = new("w1", 0)
+    {
+        Host = "pc",
+        Steps = 1000,
+        Samples = 8000,
+        Time = new TimeSpent(Seconds(100)),
+        FirstStepAge = Startup,
+    };
+
+    private static readonly WorkerEntry Second = new("w2", 1)
+    {
+        Host = "pc",
+        Steps = 1000,
+        Samples = 8000,
+        Time = new TimeSpent(Seconds(100)),
+        FirstStepAge = Startup,
+    };
+
+    public static TheoryData<string, int> Runs => new MatrixTheoryData<string, int>(["equal", "straggler", "offline"], [0, 1, 2]);
+
+    [Theory]
+    [MemberData(nameof(Runs))]
+    public void The_ratio_agrees_with_the_same_program_alone(string kind, int seed)
+    {
+        RunScenario scenario = RunScenario.All[kind] with { WorldSize = 4, Steps = 500 };
+
+        (double secondsAlone, _) = Train(new RunScenario { WorldSize = 1, Steps = 4 * scenario.Steps }, seed);
+        (double seconds, RunSummary summary) = Train(scenario, seed);
+
+        Assert.InRange(summary.ThroughputRatio!.Value / (secondsAlone / seconds), 0.95, 1.05);
+        Assert.InRange(summary.ThroughputRatio.Value, 2, kind == "equal" ? 4 : 3.9);
+    }
+
+    [Fact]
+    public void A_healthy_run_ends_with_four_lines()
+    {
+        string[] expected =
+        [
+            "Done: 1 min 40 s of training after 46 s of start-up",
+            "2.0 × the samples per second of the fastest worker",
+            "w1 50 %, w2 50 %; all samples read; loss 1.829",
+            "Saved by w1: /out",
+        ];
+        Assert.Equal(expected, LastLines.Of(Summary(First, Second)).Select(line => line.Text));
+    }
+
+    [Fact]
+    public void A_slow_worker_is_named() =>
+        AssertCause("1.1", "w2 was 10.1 times slower", Summary(First, Second with { Steps = 100, Samples = 800 }));
+
+    [Fact]
+    public void The_time_in_exchanges_is_blamed_on_the_link_and_does_not_flatter_the_ratio()
+    {
+        var time = new TimeSpent(Seconds(100), Exchanges: Seconds(60));
+        AssertCause("0.8", "w1 waited for its link for 60 %", Summary(First with { Time = time }, Second with { Time = time }));
+    }
+
+    [Fact]
+    public void Each_sample_counts_once() => AssertCause("1.1", "45 % of the samples were repeats", Summary(First, Second, read: 8800));
+
+    [Fact]
+    public void The_final_merge_counts() => AssertCause("1.0", "the final merge took 1 min 40 s", Summary(First, Second, merge: 100));
+
+    [Fact]
+    public void A_late_worker_is_named()
+    {
+        WorkerEntry late = Second with { Steps = 100, Samples = 800, Time = new(Seconds(10)), FirstStepAge = Startup + Seconds(90) };
+        AssertCause("1.1", "w2 was absent for 90 %", Summary(First, late));
+    }
+
+    [Fact]
+    public void Evaluations_that_every_worker_makes_are_no_gain()
+    {
+        var time = new TimeSpent(Seconds(100), Pauses: Seconds(90));
+        AssertCause("1.1", "w1 paused for 90 %", Summary(First with { Time = time }, Second with { Time = time }));
+    }
+
+    [Theory]
+    [InlineData(7, 7, 1, 90, "w1 and w2 shared a GPU, so the gain over one worker is unknown")]
+    [InlineData(7, 8, 1, 90, "2.0 × the samples per second of the fastest worker")]
+    [InlineData(0, 0, 1, 45, "w1 and w2 shared their cores, so the gain over one worker is unknown")]
+    [InlineData(0, 0, 1, 10, "2.0 × the samples per second of the fastest worker")]
+    [InlineData(0, 0, 2, 90, "2.0 × the samples per second of the fastest worker (on 4 of 8 cores)")]
+    public void Workers_that_compete_for_a_processor_get_no_ratio(uint firstGpu, uint secondGpu, uint secondCpus, int load, string line)
+    {
+        WorkerEntry first = First with { Processors = new Processors(firstGpu, Cpus: 1, CpuCount: 4, load) };
+        WorkerEntry second = Second with { Processors = new Processors(secondGpu, secondCpus, CpuCount: 4, load) };
+
+        RunSummary summary = Summary(first, second);
+
+        Assert.Equal(line, LastLines.Gain(summary));
+        Assert.Equal(line.Contains('×'), summary.ThroughputRatio is not null);
+        Assert.NotNull(Summary(first, second with { Host = "other" }).ThroughputRatio);
+    }
+
+    [Fact]
+    public void The_timer_sets_exchanges_and_long_pauses_apart()
+    {
+        var timer = new LoopTimer(began: TimeSpan.Zero);
+        TimeSpan now = TimeSpan.Zero;
+        TimeSpent spent = default;
+        foreach (double seconds in new[] { 30, 1.5, 1.5, 21.5, 1.5 })
+        {
+            now += Seconds(seconds);
+            timer.AddExchange(Seconds(0.5));
+            spent += timer.EndStep(now);
+        }
+
+        Assert.Equal(new TimeSpent(Seconds(56), Exchanges: Seconds(2.5), Pauses: Seconds(29.5 + 20)), spent);
+    }
+
+    private static TimeSpan Seconds(double seconds) => TimeSpan.FromSeconds(seconds);
+
+    /// <summary>Returns the time from the first step to the saved file, as an observer sees it.</summary>
+    private static (double Seconds, RunSummary Summary) Train(RunScenario scenario, int seed)
+    {
+        using var run = new SimulatedRun(scenario, seed);
+        run.Run();
+        TimeSpan firstStep = run.Workers.Min(worker => worker.StepTimes[0]);
+        return ((run.SaveInFile.At - firstStep).TotalSeconds, run.SaveInFile.Summary);
+    }
+
+    private static void AssertCause(string ratio, string cause, RunSummary summary) =>
+        Assert.StartsWith($"Only {ratio} × the samples per second of the fastest worker, mainly because {cause}", LastLines.Gain(summary));
+
+    private static RunSummary Summary(WorkerEntry first, WorkerEntry second, long? read = null, double merge = 0)
+    {
+        WorkerEntry[] workers = [first, second];
+        long samples = read ?? first.Samples + second.Samples;
+        TimeSpan training = Seconds(100 + merge);
+        return new RunSummary
+        {
+            PlannedSamples = samples,
+            SamplesRead = samples,
+            Duration = Startup + training,
+            StartupTime = Startup,
+            MergeTime = Seconds(merge),
+            Loss = 1.829,
+            SavedBy = "w1",
+            SavedTo = "/out",
+            Workers = [.. workers.Select(worker => new WorkerShare(worker.Name, worker.Steps, worker.Samples, Contribution.Merged))],
+            Throughput = Throughput.Of(workers, samples, Startup, training, Seconds(merge)),
+            Sharing = ProcessorSharing.Among(workers),
+        };
+    }
+}
