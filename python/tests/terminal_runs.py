@@ -84,6 +84,8 @@ def own_messages(screen):
     """Returns Dpwa's messages on a screen, each in one line, and without what varies."""
     rows = [row[len(OWN) :] for row in screen.splitlines() if row.startswith(OWN)]
     messages = "\n".join(rows).replace("\n  ", " ").splitlines()
+    # How often a download reports its progress depends on its speed.
+    messages = [message for message in messages if " is downloading from " not in message]
     return ["(gain)" if GAIN.search(message) else masked(message) for message in messages]
 
 
@@ -178,7 +180,7 @@ class Screens(InFolder):
 
     def assert_screen(self, name, terminal, exit_code=0):
         self.until(terminal.has_ended)
-        screen = terminal.text(joins_wrapped_rows=True)
+        screen = terminal.text(joins_wrapped_rows=True).replace(str(self.folder), "/home/me")
         self.assertEqual(exit_code, terminal.exit_code(), screen)
 
         snapshot = TESTS / "screens" / f"{name}.txt"
@@ -194,7 +196,7 @@ class Screens(InFolder):
 
     def as_snapshot(self, screen):
         """Returns a screen without the paths of this machine, wrapped as the terminal shows it."""
-        screen = screen.replace(str(self.folder), "/home/me").replace(sys.prefix, "/venv")
+        screen = screen.replace(sys.prefix, "/venv")
         rows = screen.splitlines()
         wrapped = (row[at : at + COLUMNS] for row in rows for at in range(0, len(row), COLUMNS))
         return "".join(f"{row.rstrip()}\n" for row in wrapped)

@@ -132,6 +132,8 @@ public sealed class ParameterLayout
     /// <summary>Returns the offset of a tensor in a payload, in bytes.</summary>
     internal long Offset(int index) => _offsets[index];
 
+    internal long ElementsOf(TensorRole role) => Tensors.Where(tensor => tensor.Role == role).Sum(tensor => tensor.Elements);
+
     /// <summary>Returns the layout as UTF-8, with a line for each tensor; see <see cref="TensorInfo.ToString"/>.</summary>
     /// <remarks>The text must never change, because checkpoints and kept runs store its hash.</remarks>
     internal byte[] Encode() => Encoding.UTF8.GetBytes(string.Join('\n', Tensors.Select(tensor => tensor.ToString().Replace('\n', ' '))));

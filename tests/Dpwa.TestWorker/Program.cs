@@ -7,6 +7,7 @@
 //   teach STEPS
 //   read SAMPLES BATCH_SIZE SEED
 //   save PATH
+//   hoard SAMPLES [waits]
 //   member END_FILE
 //   trial TARGETS [FATE]
 //   starved SETTINGS FOLDER
@@ -41,6 +42,10 @@ switch (args)
 
     case ["trial", var targets, .. var fate]:
         Environment.ExitCode = Trial.Run([.. targets.Split(',').Select(Number)], fate.FirstOrDefault());
+        return;
+
+    case ["hoard", var samples, .. var fate]:
+        Hoarder.Run(Number(samples), waits: fate is ["waits"]);
         return;
 
     case ["save", var path]:

@@ -2,6 +2,7 @@ using System.Collections;
 using System.CommandLine;
 using System.CommandLine.Help;
 using System.CommandLine.Parsing;
+using Dpwa.Cli.Estimate;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Machine;
@@ -30,7 +31,7 @@ internal sealed class RunCommand : DpwaCommand
 
     private readonly Argument<string[]> _command = new("PROGRAM")
     {
-        Description = "PROGRAM is a Python script, a .NET assembly (.dll) or any command. All that follows it is passed to it, with "
+        Description = "PROGRAM is a script (.py), a .NET assembly (.dll) or any command. All that follows it is passed to it, with "
             + "{name}, {rank} and {config} replaced for each worker.",
         Arity = ArgumentArity.ZeroOrMore,
     };
@@ -58,6 +59,8 @@ internal sealed class RunCommand : DpwaCommand
         .AtLeast(0.01).AtMost(100);
     private readonly Option<bool> _anyway =
         Flag("--continue-anyway", "Take part in the run even if its settings, frozen weights or data differ, or it is suspended.");
+    private readonly Option<bool> _estimate =
+        Flag("--estimate", "Measure a few steps of one process, and predict a run on --workers machines (default: 4). Saves nothing.");
     private readonly TorchrunOptions _torchrun = new();
     private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. End the run with 'dpwa stop'.");
@@ -81,6 +84,7 @@ internal sealed class RunCommand : DpwaCommand
             "run",
             "Launch and supervise the workers on this machine.",
             "dpwa run --workers 2 train.py --epochs 3",
+            "dpwa run --estimate --workers 4 train.py",
             "dpwa run --workers 4 --restart on-failure out/MyTraining.dll",
             "dpwa run --nproc-per-node gpu -m package.train",
             "dpwa run --invite --workers 3 train.py",
@@ -91,7 +95,7 @@ internal sealed class RunCommand : DpwaCommand
         _command.Validators.Add(RejectMisplacedToken);
         Add(_command);
         AddGroup("Workers", _workers, _torchrun.PerMachine, _gpus, _config, _names, _torchrun.Module);
-        AddGroup("Training", _method, _lrFactor, _maxUpload, _anyway);
+        AddGroup("Training", _method, _lrFactor, _maxUpload, _anyway, _estimate);
         AddGroup("Several machines", _joining.All);
         AddGroup("Processes", _detach, _restart, _grace, _noPin, _noStagger);
         AddGroup("Output", _logs, _verbose, _json);
@@ -117,6 +121,7 @@ internal sealed class RunCommand : DpwaCommand
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
+        if (arguments.GetValue(_estimate)) return await EstimateAsync(arguments, ct);
         if (arguments.GetValue(_detach) && !arguments.GetValue(_background))
         {
             string[] dashes = _typed.HasDashes ? [RunArguments.Dashes] : [];
@@ -144,6 +149,17 @@ internal sealed class RunCommand : DpwaCommand
         request = request with { Config = directory.TemporaryConfig, Names = joined.Names, ArePortsChecked = true };
         var supervisor = new RunSupervisor(request, options, directory, joined, show) { Invitation = invitation };
         return await supervisor.RunAsync(ct);
+    }
+
+    private Task<int> EstimateAsync(ParseResult arguments, CancellationToken ct)
+    {
+        Option[] ofRealRun = [.. _joining.All, _names, _detach, _torchrun.PerMachine];
+        if (ofRealRun.FirstOrDefault(option => arguments.GetResult(option) is { Implicit: false }) is { } conflict)
+            throw new LaunchException($"--estimate runs one process on its own, so remove {conflict.Name}.");
+
+        // As with a token, neither the options nor a scheduler choose the worker to start.
+        RunRequest request = Request(arguments, GpuList.Own(), null, isJoining: true);
+        return new TrialRun(request, arguments.GetValue(_workers), arguments.GetValue(_json)).RunAsync(ct);
     }
 
     private static Invitation? InvitationOf(JoinRequest joining, RunRequest request)

@@ -132,7 +132,8 @@ internal sealed class RunText(bool isVerbose = false)
             }
 
             _hasWorkerSpoken = true;
-            if (!_common.IsRepeated(output.Worker, message)) Say(message);
+            if (_common.IsRepeated(output.Worker, message)) return;
+            Say(message.Level is LogLevel.Error ? message with { Text = $"Error: {message.Text}" } : message);
             return;
         }
 

@@ -113,6 +113,10 @@ internal sealed class CheckpointFile : IDisposable
         if (notes?.Keys.FirstOrDefault(name => name.StartsWith(Reserved, StringComparison.Ordinal)) is { } reserved)
             throw new ArgumentException($"The metadata key '{reserved}' is invalid: the prefix '{Reserved}' is reserved.", nameof(notes));
 
+        // A program may save in every worker, and a trial must not replace the checkpoints of a real run.
+        if (TrialMode.IsOn)
+            return;
+
         // Larger elements first, so that all are aligned, as some readers that map the file require.
         LiveTensor[] ordered = [.. tensors.OrderByDescending(tensor => tensor.Stored.ElementSize)];
         ImmutableArray<StoredTensor> stored = [.. ordered.Select(tensor => tensor.Stored)];

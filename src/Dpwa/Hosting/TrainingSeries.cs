@@ -45,6 +45,9 @@ internal sealed record WorkerStart
 
     /// <summary>The folder for the checkpoint of a worker that is cut off; null to write none.</summary>
     public string? RescueFolder { get; init; }
+
+    /// <summary>The folder for the report if this is a <see cref="TrialWorker"/>; otherwise, null.</summary>
+    public StateStore? TrialFolder { get; init; }
 }
 
 /// <summary>
@@ -69,14 +72,22 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
         options => StateStore.OfRun(StateStore.Hash($"{options.Scope}\n{WorkingDirectory.OrEmpty}")))
     {
         RescueFolder = ".",
+        TrialFolder = TrialMode.Folder,
     };
 
     /// <inheritdoc cref="WorkerStart.RescueFolder"/>
     public string? RescueFolder { get; init; }
 
+    /// <inheritdoc cref="WorkerStart.TrialFolder"/>
+    public StateStore? TrialFolder { get; init; }
+
     /// <summary>Returns how a new connection begins.</summary>
     public WorkerStart Next(DpwaOptions options, WorkerAddress self, DataShard shard)
     {
+        // A trial gets no store, because it would use up the markers of a real run in the same directory.
+        if (TrialFolder is not null)
+            return new WorkerStart { Shard = shard, Launcher = WorkerReports.OfThisProcess, TrialFolder = TrialFolder };
+
         LaunchedProgram? program = ProgramOf(options, self);
         program?.BeginOrExit(WorkerLog.Of(options));
         WorkerStart next = _next.GetValueOrDefault(Key(options, self)) ?? First(options, program);

@@ -50,9 +50,11 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         string name, DpwaOptions options, INetwork network, IWaiter? waiter = null, TrainingSeries? series = null, DataShard? shard = null)
     {
         options.Validate();
+        _series = series ?? TrainingSeries.OfThisProcess;
+        if (_series.TrialFolder is not null)
+            options = TrialWorker.Isolate(options, name);
         _self = options.Worker(name);
         Options = options;
-        _series = series ?? TrainingSeries.OfThisProcess;
         if (options.Discovery is { Folder: { } folder })
             FolderDiscovery.Reserve(folder, name);
         StopSignal.HandleSignalsAsInit();
@@ -284,6 +286,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public MergeResult? Merge(TimeSpan? timeout, TimeSpan limit, bool isLeaving = false)
     {
         using CallGuard.Scope call = _guard.Enter(Merging);
+        Parts.Trial?.End();
         if (_guard.Unfinished is null)
             LeaveEndedRun();
         Loop.Progress.Refresh();
@@ -485,6 +488,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         _waitingSince = null;
         UpdateResult result = ended with { Waited = Time.GetElapsedTime(start) };
         Reporter.Waited(result, loss);
+        Parts.Trial?.Stepped();
         return result;
     }
 

@@ -46,6 +46,13 @@ internal sealed class WorkerParts
             endpoint.Dialer.Relays = Relays;
         }
 
+        if (start.TrialFolder is { } folder)
+        {
+            Trial = new TrialWorker(endpoint, Loop, () => Model!, folder);
+            Sessions.Role.IsDeclined = true;
+            endpoint.Dialer.OnlyRoute = TrialWorker.RefuseConnection;
+        }
+
         _handler = new(endpoint, Heartbeats, History, Addresses, Rejections, Sessions);
         endpoint.Owner = _handler;
         endpoint.Dialer.ThroughPeerRelay = _handler.PeerRelay.TryConnectAsync;
@@ -80,6 +87,9 @@ internal sealed class WorkerParts
     public RejectionWatch Rejections { get; }
 
     public TrainingLoop Loop { get; }
+
+    /// <summary>null unless <c>dpwa run --estimate</c> has started this worker.</summary>
+    public TrialWorker? Trial { get; }
 
     /// <summary>The parts that need the layout of the model; null until it is known.</summary>
     public ModelParts? Model { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }

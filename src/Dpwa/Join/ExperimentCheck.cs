@@ -16,7 +16,9 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
 {
     public const string StartAnew = "To start anew, choose another name with 'dpwa run --run NAME'";
 
-    private const string WithoutLauncher = "Without 'dpwa run', set 'policies: {experiment_check: false}' in dpwa.yaml";
+    /// <summary>The end of a message that has advised <c>--continue-anyway</c>, for users who cannot pass that.</summary>
+    private static readonly string WithoutLauncher =
+        StandardError.LauncherLogs is null ? ". Without 'dpwa run', set 'policies: {experiment_check: false}' in dpwa.yaml" : "";
 
     private volatile Fingerprint[] _ownFingerprints = FingerprintsOf(context.Options);
     private volatile Fingerprint[] _runFingerprints = [];
@@ -65,7 +67,7 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     {
         string anew = hasToken ? $"{StartAnew}. " : "";
         return $"it differs from {other} in {differences.Describe()}. Use the same program and settings on every machine. {anew}"
-            + $"If the difference is intended, add --continue-anyway. {WithoutLauncher}";
+            + $"If the difference is intended, add --continue-anyway{WithoutLauncher}";
     }
 
     /// <summary>Replaces the fingerprints of the program.</summary>
@@ -109,10 +111,10 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         bool resumesRun = Rollback.HasOwnCheckpoint && !Rollback.HasLoaded(origin);
         if (resumesRun || !context.Options.Policies.ExperimentCheck)
             return null;
-        string anew = context.Options.HasToken ? $"{StartAnew}. " : "";
+        string anew = context.Options.HasToken ? $". {StartAnew}" : "";
         return "that run was stopped before its end, for example by a time limit, and the program has loaded none of its checkpoints. "
             + $"Resume from its last checkpoint, or add --continue-anyway to {otherwise}. "
-            + $"If only another machine has the checkpoint, start that one first. {anew}{WithoutLauncher}";
+            + $"If only another machine has the checkpoint, start that one first{anew}{WithoutLauncher}";
     }
 
     /// <summary>Continues a run with these fingerprints, and warns of any differences.</summary>
@@ -146,13 +148,13 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         string cause = $"If the experiment is the same, and {Wording.Current.HarmlessDataChange}";
         if (run.Offer.IsFinal)
         {
-            return $"{difference}, and that run has ended. {StartAnew}. {cause}, add --continue-anyway to save that run's final model. "
+            return $"{difference}, and that run has ended. {StartAnew}. {cause}, add --continue-anyway to save that run's final model"
                 + WithoutLauncher;
         }
 
         if (run is { IsOrphaned: true, WasStoppedByUser: true })
         {
-            return $"{difference}, and that run was stopped with Ctrl-C or 'dpwa stop'. {StartAnew}. {cause}, add --continue-anyway. "
+            return $"{difference}, and that run was stopped with Ctrl-C or 'dpwa stop'. {StartAnew}. {cause}, add --continue-anyway"
                 + WithoutLauncher;
         }
 

@@ -56,6 +56,24 @@ internal static class MethodFactory
         _ => false,
     };
 
+    /// <summary>Returns a worker's upload in a step if no link limits it; null for a custom method.</summary>
+    /// <remarks>For the methods that send whole models, it is an upper bound, because a busy peer refuses an exchange.</remarks>
+    public static double? EstimateBytesPerStep(string method, ParameterLayout layout, int workers) => method switch
+    {
+        GossipMethods.Sparse => (workers - 1) * EstimateSparsePacket(layout, workers),
+
+        // A worker offers one swap in each step, and gets one offer on average.
+        GossipMethods.AdPsgd => 2.0 * layout.PayloadLength,
+        GossipMethods.GoSgd or GossipMethods.Pull => layout.PayloadLength,
+        _ => null,
+    };
+
+    private static double EstimateSparsePacket(ParameterLayout layout, int workers)
+    {
+        var sparse = new SparseGossip(layout.Elements);
+        return PacketFormat.UsualStatusBytes(workers) + layout.Tensors.Sum(tensor => sparse.EstimateBytesPerStep(tensor, workers));
+    }
+
     private static MethodKind KindOf(OneWayMethod method)
     {
         if (method is GoSgd)

@@ -35,6 +35,19 @@ internal static unsafe class SparseCodec
     /// <summary>Rice parameters near the mean bound the size: a weight takes fewer than 48 bits on average.</summary>
     private const int MaxBytes = 8 + 6 * WeightBlock.MaxLength;
 
+    /// <summary>
+    /// The usual size of a level. It grows with the ratio of the weights to their updates, so a tenth of the learning rate adds three bits.
+    /// </summary>
+    private const double UsualLevelBits = 8;
+
+    /// <summary>Returns the usual size of a message with this many values of a block.</summary>
+    public static double UsualBytes(int length, double count)
+    {
+        // A Rice code is about a bit and a half longer than the logarithm of its mean.
+        double gapBits = Math.Log2(length / count) + 1.5;
+        return (StepBits + CountBits + ShiftBits + count * (gapBits + UsualLevelBits)) / 8;
+    }
+
     /// <summary>Returns a step near the wanted one that a message can hold, and with which no level overflows.</summary>
     /// <param name="wanted">The wanted step.</param>
     /// <param name="largest">The largest magnitude of the weights.</param>

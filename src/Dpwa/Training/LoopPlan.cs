@@ -87,6 +87,9 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaHistory history, Da
     /// <summary>Returns the number of global steps in which the workers read this many samples.</summary>
     public double StepsFor(long samples) => samples / WorkersPerStep / Ledger.Plan.Batch;
 
+    /// <summary>Returns the steps that each of so many equal workers takes; 0 if they are not known.</summary>
+    public double StepsPerWorker(int workers) => Math.Ceiling(Steps * WorkersPerStep / workers - 1e-6);
+
     /// <summary>Sets the <see cref="Request"/>, and returns it as it applies to this worker.</summary>
     public PlanRequest Begin(PlanRequest request)
     {

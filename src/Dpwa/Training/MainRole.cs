@@ -23,10 +23,15 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
     /// <summary>Whether the main process logs to an experiment tracker.</summary>
     public bool HasTracker { get; set; }
 
+    /// <summary>Whether this worker never takes the role, because it must write nothing.</summary>
+    public bool IsDeclined { get; set; }
+
     public bool IsMain
     {
         get
         {
+            if (IsDeclined)
+                return false;
             if (!HasTracker)
                 return heartbeats.View.IsMain;
             return _standsIn || AreLowerRanksLost(heartbeats.View);
@@ -39,6 +44,8 @@ internal sealed class MainRole(WorkerContext context, Heartbeats heartbeats)
     /// <summary>Follows the membership table. Call it in each step.</summary>
     public void Update(MembershipSnapshot members)
     {
+        if (IsDeclined)
+            return;
         _hasHeardAllAt ??= context.Now + 3 * context.Options.Timeout;
         bool stoodIn = _standsIn;
         if (HasTracker)

@@ -9,7 +9,7 @@ namespace Dpwa.Training;
 internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScaling scaling)
 {
     /// <summary>With fewer steps per worker, a higher learning rate no longer makes up for the missing ones.</summary>
-    private const int FewSteps = 200;
+    public const int FewSteps = 200;
 
     /// <summary>The room in a terminal of 80 columns, behind the launcher's prefix.</summary>
     private const int MaxLine = 73;
@@ -95,7 +95,7 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
     private void WarnIfShort()
     {
         int workers = scaling.WorldSize;
-        double stepsPerWorker = Math.Ceiling(plan.Steps * plan.WorkersPerStep / workers - 1e-6);
+        double stepsPerWorker = plan.StepsPerWorker(workers);
         bool losesHalfOfSteps = !HasOwnData && workers >= 2 * plan.Split;
         if (losesHalfOfSteps && stepsPerWorker is > 0 and < FewSteps)
             context.Log.RecipeIsShort(workers, stepsPerWorker, plan.RecipeSteps);

@@ -102,7 +102,8 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
             context.Log.CautiousFactor(cautious);
     }
 
-    private ScalingRule RuleForAll(double split) => _rule with { Workers = WorldSize, Split = split, IsSparse = IsSparse };
+    /// <summary>Returns the rule that applies if all workers take part.</summary>
+    public ScalingRule RuleForAll(double split) => _rule with { Workers = WorldSize, Split = split, IsSparse = IsSparse };
 
     private static string DescribeRamp(double factor) => Math.Round(factor, 2) > 1
         ? Invariant($", rising from × 1 over the first {100 * ScalingRule.Ramp:0} % of the run")

@@ -27,7 +27,10 @@ public class NoDeserializationTests
     /// the data cannot name a type.
     /// </summary>
     private static readonly string[] ReadsOneKnownType =
-        ["Dpwa.WorkerStatus", "Dpwa.StatusJson", "Dpwa.Hosting.CommandHistory", "Dpwa.Ranks.Client.JoinState", "Dpwa.Storage.StoredJson"];
+    [
+        "Dpwa.WorkerStatus", "Dpwa.StatusJson", "Dpwa.Hosting.CommandHistory", "Dpwa.Hosting.TrialReport", "Dpwa.Ranks.Client.JoinState",
+        "Dpwa.Storage.StoredJson",
+    ];
 
     [Fact]
     public void Received_data_cannot_name_a_type()

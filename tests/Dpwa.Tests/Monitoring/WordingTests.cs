@@ -12,6 +12,7 @@ public sealed partial class WordingTests
     private static readonly string[] ForEachLanguage =
     [
         "Wording.cs", "ProgramLanguage.cs", "InitCommand.cs", "Settings.cs", "WorkerCommand.cs", "SelfTestCommand.cs", "TorchrunOptions.cs",
+        "Interpreters.cs",
     ];
 
     /// <summary>Only .NET programs can cause the errors of these files.</summary>

@@ -262,9 +262,13 @@ def report_step_outside_run(*_):
     if not is_join_required():
         return
     os.environ["DPWA_REQUIRE_JOIN"] = "0"  # report only the first step
-    if not may_join_later():
+    if may_join_later():
+        print(NOT_JOINED, file=sys.stderr)
+    elif "DPWA_TRIAL" in os.environ:
+        print(NOT_JOINED, file=sys.stderr, flush=True)
+        os._exit(1)  # a finally block might save the untrained model
+    else:
         sys.exit(NOT_JOINED)
-    print(NOT_JOINED, file=sys.stderr)
 
 
 def hold_after_import(path):

@@ -24,6 +24,9 @@ internal static class PacketFormat
     /// <summary>Returns the maximum size of the part before the messages.</summary>
     public static int MaxStatusBytes(Ledger ledger) => 32 + LedgerFormat.MaxBytes(ledger);
 
+    /// <summary>Returns the usual size of a packet without messages. Its ledger grows with the workers.</summary>
+    public static int UsualStatusBytes(int workers) => Frame.HeaderSize + 48 + 16 * workers;
+
     public static void WriteStatus(ref WireWriter writer, in ModelInfo status, Ledger ledger)
     {
         int bits = (status.Version.IsFromFirst ? FromFirstBit : 0) | (status.IsIsolated ? IsolatedBit : 0)

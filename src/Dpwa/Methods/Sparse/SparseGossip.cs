@@ -141,6 +141,20 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
         return true;
     }
 
+    /// <summary>Returns the usual size of a step's messages about a tensor, if neither a link nor the CPU limits them.</summary>
+    public double EstimateBytesPerStep(TensorInfo tensor, int workers)
+    {
+        double blocks = Math.Ceiling((double)tensor.Elements / WeightBlock.MaxLength);
+        int length = (int)(tensor.Elements / blocks);
+        double bytesPerVisit = tensor.Role switch
+        {
+            TensorRole.Parameter => Overhead + SparseCodec.UsualBytes(length, WantedValues(length, VisitInterval, workers)),
+            TensorRole.Statistic => Overhead + sizeof(float) * length,
+            _ => 0,
+        };
+        return blocks * bytesPerVisit / VisitInterval;
+    }
+
     /// <summary>
     /// Publishes the chosen weights as multiples of half their mean residual, and returns the size of the message. The rounding error stays
     /// in the residual. The weights first move on by <paramref name="lead"/> times their residual.
@@ -177,10 +191,13 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
         return message.Length;
     }
 
+    /// <summary>Returns how many values a visit publishes if the links allow it.</summary>
+    private double WantedValues(int length, int steps, int workers) => length * Math.Min(MaxDensity, steps * Rate) / workers;
+
     /// <summary>Returns how many values a visit publishes. It rounds at random, so that the budget is met on average.</summary>
     private int DrawValueCount(WeightBlock block, float bytesPerValue)
     {
-        double wanted = block.Length * Math.Min(MaxDensity, block.Steps * Rate) / block.Workers;
+        double wanted = WantedValues(block.Length, block.Steps, block.Workers);
         double allowed = Math.Min(wanted, block.Budget / bytesPerValue);
         double smallestMessage = Math.Clamp(wanted, 1, MinValues);
 

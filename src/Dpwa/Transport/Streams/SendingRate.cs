@@ -10,6 +10,9 @@ namespace Dpwa.Transport.Streams;
 /// </remarks>
 internal sealed class SendingRate
 {
+    /// <summary>The usual share of a saturated link that carries packets: midway between short round trips and long ones.</summary>
+    public const double UsualUtilization = 1 - 0.5 / (RoundTrips + 1);
+
     /// <summary>The backlog to aim for, in round trips. Each batch leaves the link idle for one.</summary>
     private const int RoundTrips = 4;
 

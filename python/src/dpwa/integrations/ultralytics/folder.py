@@ -12,6 +12,7 @@ import contextlib
 import copy
 import glob
 import json
+import os
 import secrets
 import tempfile
 import zipfile
@@ -78,7 +79,9 @@ class RunFolder:
                 trainer.args.save_dir = str(weights.parent)
         #: The arguments by which YOLO names a folder. It overwrites them with its choice.
         self._naming = copy.copy(trainer.args)
-        self._temporary = tempfile.TemporaryDirectory(prefix="dpwa-yolo-")
+        # A trial is killed, so only its launcher can delete the folder.
+        trial_folder = os.environ.get("DPWA_TRIAL")
+        self._temporary = tempfile.TemporaryDirectory(prefix="dpwa-yolo-", dir=trial_folder)
         self._private = Path(self._temporary.name).resolve() / self._usual_path().name
         #: The run's ID, once this worker has been in the run folder.
         self._run = ""

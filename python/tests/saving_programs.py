@@ -1,0 +1,98 @@
+"""Programs that save at every opportunity, for test_estimate.py. The argument chooses one."""
+
+import atexit
+import signal
+import sys
+from pathlib import Path
+
+import torch
+from torch.utils.data import DataLoader
+
+SAMPLES = [{"inputs": torch.full([4], number / 640)} for number in range(640)]
+
+
+class Net(torch.nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.frozen = torch.nn.Linear(4, 4).requires_grad_(False)
+        self.layer = torch.nn.Linear(4, 2)
+
+    def forward(self, inputs, labels=None):
+        return {"loss": self.layer(self.frozen(inputs)).square().mean()}
+
+
+def with_trainer(net, checkpoint=None):
+    from transformers import Trainer, TrainingArguments
+
+    args = TrainingArguments(
+        "out",
+        use_cpu=True,
+        num_train_epochs=3,
+        per_device_train_batch_size=2,
+        gradient_accumulation_steps=8,
+        save_steps=1,
+        logging_steps=1,
+        report_to="tensorboard",
+    )
+    trainer = Trainer(net, args, train_dataset=SAMPLES)
+    trainer.train(resume_from_checkpoint=checkpoint)
+    trainer.save_model()
+
+
+def with_lightning(net):
+    import lightning as L
+
+    class Module(L.LightningModule):
+        def __init__(self):
+            super().__init__()
+            self.net = net
+
+        def training_step(self, batch):
+            loss = self.net(**batch)["loss"]
+            self.log("loss", loss)
+            return loss
+
+        def configure_optimizers(self):
+            return torch.optim.SGD(net.layer.parameters(), 0.01)
+
+    checkpoint = L.pytorch.callbacks.ModelCheckpoint("out", every_n_train_steps=1, save_last=True)
+    trainer = L.Trainer(accelerator="cpu", max_epochs=2, log_every_n_steps=1, callbacks=checkpoint)
+    trainer.fit(Module(), DataLoader(SAMPLES, 8))
+
+
+def with_join(net, batch_size="8"):
+    import dpwa
+
+    optimizer = torch.optim.AdamW(net.layer.parameters())
+    loader = dpwa.join(net, optimizer, DataLoader(SAMPLES, int(batch_size)), epochs=1)
+    for batch in loader:
+        net(**batch)["loss"].backward()
+        optimizer.step()
+        if loader.training.is_main:
+            save("checkpoint")
+    loader.finish().save("model", save)
+
+
+def with_two_calls(net, name):
+    from dpwa.adapters.pytorch import DpwaPyTorchAdapter
+
+    adapter = DpwaPyTorchAdapter(net, name, "dpwa.yaml")
+    optimizer = torch.optim.SGD(net.layer.parameters(), 0.01)
+    for batch in DataLoader(SAMPLES, 8):
+        adapter.update_send(1.0)
+        net(**batch)["loss"].backward()
+        optimizer.step()
+        adapter.update_wait(1.0)
+
+
+def save(path):
+    Path(path).write_text("untrained")
+
+
+if __name__ == "__main__":
+    atexit.register(save, "at-exit")
+    signal.signal(signal.SIGTERM, lambda *_: save("on-sigterm"))
+    try:
+        globals()[f"with_{sys.argv[1]}"](Net(), *sys.argv[2:])
+    finally:
+        save("finally")

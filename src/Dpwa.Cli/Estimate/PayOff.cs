@@ -1,0 +1,77 @@
+using Dpwa.Hosting;
+using Dpwa.Training;
+
+namespace Dpwa.Cli.Estimate;
+
+/// <summary>A row of a table in the guide "Will it pay off?": its first and its last cell.</summary>
+/// <param name="Condition">The part of the case that only the user can judge, or null.</param>
+internal sealed record PayOffRow(string Case, string Expect, string? Condition = null);
+
+/// <summary>Finds the rows of docs/guides/will-it-pay-off.md that apply to a run. A test compares them with that page.</summary>
+internal static class PayOff
+{
+    /// <summary>The accumulation from which its row applies.</summary>
+    private const int MinAccumulation = 4;
+
+    private static readonly (double MaxTransferTime, PayOffRow Row)[] Links =
+    [
+        (1, new("up to 1", "Four workers reach the same loss about twice as fast as one. --method ad-psgd may learn a little more.")),
+        (130, new("up to 130", "Four workers reach the same loss about twice as fast as one.")),
+        (1000, new("up to 1,000", "The speed-up falls. At T = 500, it is about 40 % lower.")),
+        (double.PositiveInfinity, new("above 1,000", "There is little gain, and none from T = 2,000. Use LoRA.")),
+    ];
+
+    private static readonly PayOffRow Short = new(
+        $"It leaves each worker fewer than {PlanText.FewSteps} steps.",
+        "It is clearly higher. Train longer, or use fewer workers.");
+
+    private static readonly PayOffRow Accumulates = new(
+        "It accumulates at least four batches, which Dpwa divides.",
+        "It is 1 to 2 % higher for a language model, but up to 16 % for a short classification.");
+
+    private static readonly PayOffRow NearBestRate = new(
+        "It has no accumulation to divide, and uses Adam near the best rate.",
+        "It is about 5 % higher, and far higher if the rate is close to instability.",
+        Condition: "If your learning rate is near the best one");
+
+    private static readonly PayOffRow Sgd = new("It uses SGD.", "It is 10 to 20 % higher.");
+
+    public static PayOffRow CautiousRate { get; } = new(
+        "It has no accumulation to divide, and its rate is a tenth of the best or less.",
+        "It is 5 to 50 % higher, unless you set the factor.",
+        Condition: "If your learning rate is a tenth of the best one or less");
+
+    /// <summary>All rows, in the order of the page.</summary>
+    public static IEnumerable<PayOffRow> All => [.. Links.Select(link => link.Row), Short, Accumulates, NearBestRate, CautiousRate, Sgd];
+
+    /// <summary>Returns the row for a link; null unless the method is sparse gossip, with which the table was measured.</summary>
+    public static PayOffRow? ForLink(RunEstimate estimate, LinkTraffic link) =>
+        estimate.IsSparse ? Links.First(row => link.TransferTime <= row.MaxTransferTime).Row : null;
+
+    /// <summary>Returns the rows for a recipe, including all that may apply depending on its rate.</summary>
+    public static IEnumerable<PayOffRow> ForRecipe(TrialReport trial)
+    {
+        if (trial.StepsPerWorker < PlanText.FewSteps)
+            yield return Short;
+
+        // The other rows assume that Dpwa adapts the optimizer.
+        if (trial.Optimizer == OptimizerKind.None)
+            yield break;
+        if (trial.Optimizer == OptimizerKind.Sgd)
+        {
+            yield return Sgd;
+            yield break;
+        }
+
+        bool isDivided = trial.Accumulation < trial.RecipeAccumulation;
+        if (isDivided && trial.RecipeAccumulation >= MinAccumulation)
+            yield return Accumulates;
+
+        // With steps= or ddp_ranks=, the recipe may be one for several workers already.
+        if (isDivided || trial.RecipeStepsPerStep <= 1)
+            yield break;
+        if (trial.Optimizer == OptimizerKind.Adam)
+            yield return NearBestRate;
+        yield return CautiousRate;
+    }
+}

@@ -1,0 +1,96 @@
+using Dpwa.Configuration;
+using Dpwa.Execution;
+using Dpwa.Methods;
+using Dpwa.Storage;
+using Dpwa.Training;
+using Dpwa.Transport;
+using Dpwa.Transport.Rpc;
+
+namespace Dpwa.Hosting;
+
+/// <summary>The worker's side of <c>dpwa run --estimate</c>: it measures a few steps, reports them, and waits to be killed.</summary>
+/// <remarks>
+/// The worker has the world size of the planned run, so the method, the accumulation and the plan are the real ones. But it cannot
+/// reach its peers, and never becomes the main process, so the frameworks write no checkpoints and open no trackers.
+/// </remarks>
+internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func<ModelParts> model, StateStore folder)
+{
+    private readonly TrialSteps _steps = new();
+    private long _samples;
+
+    /// <summary>
+    /// Returns the options with which a worker keeps clear of a real run. The launcher's configuration would not be enough, because a
+    /// program may load another.
+    /// </summary>
+    public static DpwaOptions Isolate(DpwaOptions options, string name)
+    {
+        var self = new WorkerAddress(name, "127.0.0.1", 0);
+        return options with
+        {
+            Workers = [.. WorkerNames.AllWorkers(options).Select(other => other.Name == name ? self : other)],
+            Discovery = null,
+
+            // The planned workers are on different machines, whatever their addresses say.
+            Transport = TransportChoice.Tcp,
+        };
+    }
+
+    /// <summary>Stands in for every connection to a peer.</summary>
+    public static ValueTask<IDuplex> RefuseConnection() =>
+        throw new TransportException(new Failure(FailureKind.Unreachable, "a trial has no peers"));
+
+    /// <summary>Counts a step. After the last one, it does not return.</summary>
+    public void Stepped()
+    {
+        long samples = loop.Batches.OwnSamples - _samples;
+        _samples += samples;
+        int batch = loop.Plan.Request?.Batch ?? 0;
+        double shareOfBatch = samples > 0 && samples < batch ? (double)samples / batch : 1;
+
+        _steps.Add(context.Now, shareOfBatch);
+        if (_steps.AreEnough)
+            End();
+    }
+
+    /// <summary>Writes the report, and never returns. An exception or an exit would let the program save its untrained model.</summary>
+    public void End()
+    {
+        CreateReport().Write(folder);
+        using var never = new ManualResetEventSlim();
+        never.Wait();
+    }
+
+    private TrialReport CreateReport()
+    {
+        DpwaOptions options = context.Options;
+        ParameterLayout layout = model().Parts.Replica.Layout;
+        string method = model().Method.Name;
+        LoopPlan plan = loop.Plan;
+        RecipeScaling scaling = loop.Scaling;
+        int workers = scaling.WorldSize;
+
+        bool hasPlan = plan.Ledger.Plan.Exists;
+        ScalingRule rule = scaling.RuleForAll(hasPlan ? plan.Split : workers);
+        bool isScaled = scaling.FinalFactor is not null;
+        (int accumulation, int recipeAccumulation) = plan.Request?.Accumulation ?? default;
+        return new TrialReport
+        {
+            StepsTaken = _steps.Count,
+            StepSeconds = _steps.Median?.TotalSeconds,
+            Workers = workers,
+            Weights = layout.ElementsOf(TensorRole.Parameter),
+            ModelBytes = layout.PayloadLength,
+            Method = method,
+            BytesPerStep = MethodFactory.EstimateBytesPerStep(method, layout, workers) / options.ExchangeEvery,
+            MaxUpload = options.MaxUpload,
+            StepsPerWorker = plan.Steps > 0 ? plan.StepsPerWorker(workers) : null,
+            Resumes = plan.Ledger.Samples > loop.Batches.OwnSamples,
+            Accumulation = accumulation,
+            RecipeAccumulation = recipeAccumulation,
+            RecipeStepsPerStep = rule.RecipeSteps,
+            Optimizer = rule.Kind,
+            LrFactor = isScaled ? options.LearningRateFactor ?? rule.Factor() : 1,
+            CautiousLrFactor = isScaled ? rule.FactorForCautiousRate() : 1,
+        };
+    }
+}

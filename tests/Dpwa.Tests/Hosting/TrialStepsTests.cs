@@ -1,0 +1,56 @@
+using Dpwa.Hosting;
+
+namespace Dpwa.Tests.Hosting;
+
+public sealed class TrialStepsTests
+{
+    private readonly TrialSteps _steps = new();
+    private TimeSpan _now;
+
+    [Fact]
+    public void Neither_the_warm_up_nor_an_evaluation_changes_the_step()
+    {
+        Take(60, 20, 5, 1, 9, 1, 1);
+
+        Assert.Equal(TimeSpan.FromSeconds(1), _steps.Median);
+        Assert.False(_steps.AreEnough);
+    }
+
+    [Theory]
+    [InlineData(0.1, 15)]
+    [InlineData(5, 9)]
+    [InlineData(100, TrialSteps.Required)]
+    public void Slow_steps_end_the_trial_earlier(double seconds, int expected)
+    {
+        while (!_steps.AreEnough)
+            Take(seconds);
+
+        Assert.Equal(expected, _steps.Count);
+    }
+
+    [Fact]
+    public void Too_few_steps_give_no_result()
+    {
+        Take(1, 1, 1, 1, 1);
+
+        Assert.Null(_steps.Median);
+    }
+
+    [Fact]
+    public void A_step_with_a_part_of_the_batch_stands_for_a_whole_one()
+    {
+        for (int step = 1; step <= TrialSteps.Required; step++)
+            _steps.Add(TimeSpan.FromSeconds(step), shareOfBatch: 0.25);
+
+        Assert.Equal(TimeSpan.FromSeconds(4), _steps.Median);
+    }
+
+    private void Take(params double[] durations)
+    {
+        foreach (double seconds in durations)
+        {
+            _now += TimeSpan.FromSeconds(seconds);
+            _steps.Add(_now, shareOfBatch: 1);
+        }
+    }
+}
