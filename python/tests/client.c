@@ -121,7 +121,7 @@ int main(int argc, char **argv) {
 
   int32_t level = 0, messages = 0;
   for (; (text = dpwa_log()); messages++) level = atoi(text);
-  EXPECT(messages >= 4 && level >= 20);
+  EXPECT(messages >= 4 && level >= 10);
   puts("C: ok");
   return 0;
 }

@@ -271,14 +271,14 @@ class Troubled(Screens):
         join, command = self.start_relay(), self.script(LOOP)
         first = join("w1", command)
         join("w2", command)
-        self.until(lambda: self.steps_of("w2") > 150)
+        self.until(lambda: self.steps_of("w2") > 30)
         log = (self.folder / "w2/dpwa-logs/launcher.log").read_text()
         os.kill(int(re.search(r"pid (\d+)", log)[1]), signal.SIGKILL)
         self.assert_screen("lost-machine", first)
 
     def test_a_slow_link(self):
         join, command = self.start_relay(keeps=False), self.script(LOOP)
-        self.variables.update(WIDTH="32000", STEP_SECONDS="0.12")
+        self.variables.update(WIDTH="64000", STEP_SECONDS="0.12")
         first = join("w1", command, "--max-upload", "0.25")
         join("w2", command, "--max-upload", "0.25")
         self.assert_screen("slow-link", first)

@@ -119,7 +119,7 @@ class Qlora(Machines):
         The survivor waits for the replacement, which it would otherwise outrun.
         """
         lost = self.join("replaced", "replaced-1", pauses=[1, 30])
-        self.await_line("replaced-1", "dpwa-logs/w1.log")
+        self.await_line("replaced-1", "This machine runs w1")
         survivor = self.join("replaced", "replaced-2", pauses=[0, 2, 40])
         self.await_line("replaced-1", "paused at 1 ")
         self.release(0, "replaced-2")

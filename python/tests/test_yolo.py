@@ -356,7 +356,7 @@ class Stages(WithYolo):
         (best, last), (other_best, other_last) = self.values("stage", "first", "second")
         self.assertEqual(last, other_last)
         self.assertNotEqual(best, other_best)
-        self.assertIn("this worker has written its own", self.log("first") + self.log("second"))
+        self.assertIn("has written its own", self.log("first") + self.log("second"))
         # Both have trained the second stage, on the same frozen layers.
         frozen = [set(self.values("frozen", name)) for name in ("first", "second")]
         self.assertEqual(*frozen)
@@ -366,7 +366,7 @@ class Stages(WithYolo):
         script = dict(together=["w1", "w2"], trains_twice=True, slow_follower="w2")
         self.finish(self.start_workers(self.program({"epochs": 2, "exist_ok": True}, **script)))
         self.assertIn("freeze: 2", (self.run_folder("pc") / "args.yaml").read_text())
-        self.assertNotIn("this worker has written its own", self.log("pc"))
+        self.assertNotIn("has written its own", self.log("pc"))
 
     def test_a_training_in_a_callback_is_left_alone(self):
         self.finish(self.start_workers(self.program(together=["w1", "w2"], has_probe=True)))

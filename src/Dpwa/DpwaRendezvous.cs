@@ -6,6 +6,7 @@ using Dpwa.Monitoring;
 using Dpwa.Ranks;
 using Dpwa.Ranks.Client;
 using Dpwa.Transport.Sockets;
+using Microsoft.Extensions.Logging;
 
 namespace Dpwa;
 
@@ -130,7 +131,9 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
         JoinedRun joined = await JoinedRun.EnterAsync(request, settings, writeConfig: null, say, ct).ConfigureAwait(false);
         try
         {
-            joined.Notes.ForEach(note => say(note.Text));
+            foreach (MessageLine note in joined.Notes.Where(note => note.Level > LogLevel.Debug))
+                say(note.Text);
+            say(joined.Share);
             show?.Invoke(request.Token.Encode());
             await joined.MeetAsync(say, ct).ConfigureAwait(false);
             ct.ThrowIfCancellationRequested();

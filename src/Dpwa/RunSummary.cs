@@ -201,6 +201,9 @@ public sealed record RunSummary
     /// <summary>The comparison with the fastest worker; null if the run was too short, or this worker has no final model.</summary>
     internal Throughput? Throughput { get; init; }
 
+    /// <summary>Whether this worker's link was so slow that a high throughput may not have helped the model.</summary>
+    internal bool HasSlowLink { get; init; }
+
     internal ProcessorSharing Sharing { get; init; } = ProcessorSharing.None;
 
     /// <summary>Whether the world size is only an upper limit, as with a token, so that it is normal if some ranks never join.</summary>

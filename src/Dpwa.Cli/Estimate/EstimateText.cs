@@ -45,7 +45,7 @@ internal sealed partial class EstimateText(RunEstimate estimate, Ansi ansi)
     private IEnumerable<string> Traffic()
     {
         yield return Heading(estimate.IsSparse ? "Upload of each worker" : "Upload of each worker, at most");
-        yield return ansi.Colour(Row("Link", "T", "Mbit/s", "per hour", "whole run"), Ansi.Dim);
+        yield return ansi.Colour(Row("Link", "T", "Mbit/s used", "per hour", "whole run"), Ansi.Dim);
         foreach (LinkTraffic link in estimate.Links)
         {
             string megabits = link.BytesPerSecond is { } rate ? Rounded(8 * rate / 1e6) : Numbers.Unknown;
@@ -59,6 +59,7 @@ internal sealed partial class EstimateText(RunEstimate estimate, Ansi ansi)
     private IEnumerable<string> Links()
     {
         yield return Heading("Is the link fast enough?");
+        if (_trial.Workers != 4) yield return Wrap($"We have measured this with four workers, and you plan {_trial.Workers}.", Indent);
         foreach (IGrouping<PayOffRow?, LinkTraffic> links in estimate.Links.GroupBy(link => PayOff.ForLink(estimate, link)))
         {
             if (links.Key is not { } row)
@@ -68,7 +69,7 @@ internal sealed partial class EstimateText(RunEstimate estimate, Ansi ansi)
             }
 
             string rates = Screen.Names([.. links.Select(link => $"{link.Megabits:#,0.###}")]);
-            yield return Answer($"At {rates} Mbit/s (T {row.Case}):", row.Expect);
+            yield return Answer($"At {rates} Mbit/s:", row.Expect);
         }
     }
 
@@ -80,16 +81,16 @@ internal sealed partial class EstimateText(RunEstimate estimate, Ansi ansi)
         foreach (PayOffRow row in rows)
         {
             // Without the heading of its column, a cell needs its noun.
-            string loss = row.Expect.Replace("It is", "The loss is", StringComparison.Ordinal);
+            string loss = row.Expect.Replace("It is", "After the same samples, the loss is", StringComparison.Ordinal);
             string factor = row == PayOff.CautiousRate ? DescribeCautiousFactor() : "";
-            string question = row.Condition ?? row.Case.TrimEnd('.');
+            string question = row.Condition ?? $"Your recipe{row.Case["It".Length..].TrimEnd('.')}";
             yield return Answer($"{question}:", loss + factor);
         }
     }
 
     private string DescribeCautiousFactor() => _trial.CautiousLrFactor == _trial.LrFactor
         ? ""
-        : $" For that, pass --lr-factor {_trial.CautiousLrFactor:0.##}.";
+        : $" Pass --lr-factor {_trial.CautiousLrFactor:0.##}.";
 
     private IEnumerable<string> Closing()
     {

@@ -15,10 +15,10 @@ internal static class PayOff
 
     private static readonly (double MaxTransferTime, PayOffRow Row)[] Links =
     [
-        (1, new("up to 1", "Four workers reach the same loss about twice as fast as one. --method ad-psgd may learn a little more.")),
-        (130, new("up to 130", "Four workers reach the same loss about twice as fast as one.")),
-        (1000, new("up to 1,000", "The speed-up falls. At T = 500, it is about 40 % lower.")),
-        (double.PositiveInfinity, new("above 1,000", "There is little gain, and none from T = 2,000. Use LoRA.")),
+        (1, new("up to 1", "Yes. Four workers reach the same loss about twice as fast as one. --method ad-psgd may learn a little more.")),
+        (130, new("up to 130", "Yes. Four workers reach the same loss about twice as fast as one.")),
+        (1000, new("up to 1,000", "Barely. The speed-up falls from about 2 at T = 130 to 1.2 at T = 500.")),
+        (double.PositiveInfinity, new("above 1,000", "No. There is little gain, and none from T = 2,000. Use LoRA.")),
     ];
 
     private static readonly PayOffRow Short = new(
@@ -27,7 +27,7 @@ internal static class PayOff
 
     private static readonly PayOffRow Accumulates = new(
         "It accumulates at least four batches, which Dpwa divides.",
-        "It is 1 to 2 % higher for a language model, but up to 16 % for a short classification.");
+        "It is 1 to 2 % higher for a language model, but up to 16 % for a short run of a classifier.");
 
     private static readonly PayOffRow NearBestRate = new(
         "It has no accumulation to divide, and uses Adam near the best rate.",
@@ -51,10 +51,14 @@ internal static class PayOff
     /// <summary>Returns the rows for a recipe, including all that may apply depending on its rate.</summary>
     public static IEnumerable<PayOffRow> ForRecipe(TrialReport trial)
     {
+        // The other rows were measured with enough steps.
         if (trial.StepsPerWorker < PlanText.FewSteps)
+        {
             yield return Short;
+            yield break;
+        }
 
-        // The other rows assume that Dpwa adapts the optimizer.
+        // They also assume that Dpwa adapts the optimizer.
         if (trial.Optimizer == OptimizerKind.None)
             yield break;
         if (trial.Optimizer == OptimizerKind.Sgd)

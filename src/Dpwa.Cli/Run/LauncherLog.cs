@@ -3,7 +3,7 @@ using Dpwa.Cli.Run.Workers;
 
 namespace Dpwa.Cli.Run;
 
-/// <summary>The file with all of the launcher's own messages, including those that the console leaves out.</summary>
+/// <summary>The file with the launcher's own messages while its workers run, including those that the console leaves out.</summary>
 /// <remarks>It is a convenience, so a disk that is full or hangs is not reported here. The workers' logs report that.</remarks>
 internal sealed class LauncherLog : IAsyncDisposable
 {

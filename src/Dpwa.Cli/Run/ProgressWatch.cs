@@ -20,7 +20,10 @@ internal static class ProgressWatch
             using ClusterWatch watch = await WatchAsync(plan, isOwn: true, ct);
             Queue<(long At, long Samples)> counts = [];
             await foreach (ClusterView view in watch.WatchAsync(Interval, ct))
-                report(new(view.Progress is { } now ? now with { SamplesPerSecond = Rate(counts, now.Samples) } : null));
+            {
+                RunProgress? progress = view.Progress is { } now ? now with { SamplesPerSecond = Rate(counts, now.Samples) } : null;
+                report(new RunProgressed(progress) { HasStepped = view.Running.Any(worker => worker.Status?.Step > 0) });
+            }
         }
         catch (Exception e) when (e is OperationCanceledException or DpwaException or LaunchException)
         {

@@ -2,6 +2,7 @@ using Dpwa.Cli.Join;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Hosting;
+using Dpwa.Monitoring;
 using Dpwa.Ranks.Client;
 using Dpwa.Storage;
 
@@ -38,11 +39,14 @@ internal sealed class RunSupervisor(
     /// <summary>The command with which other machines can join; null unless the user has passed <c>--invite</c>.</summary>
     public Invitation? Invitation { get; init; }
 
+    private string Logs => Path.TrimEndingDirectorySeparator(directory.Location) + Path.DirectorySeparatorChar;
+
     /// <summary>Runs the workers, and returns the exit code of the command.</summary>
     public async Task<int> RunAsync(CancellationToken ct)
     {
         RunPlan plan = await RunPlan.MakeAsync(request, directory, ct);
-        plan = plan with { Notes = [.. plan.Notes, .. joined?.Notes ?? []] };
+        if (joined is not null)
+            plan = plan with { Notes = [.. plan.Notes, .. joined.Notes, MessageLine.Information($"{joined.Share} Logs: {Logs}")] };
         bool continuesRun = joined?.ContinuesRun ?? directory.JoinedConfig is not null;
         plan = plan with { Workers = [.. plan.Workers.Select(worker => worker with { AppendsToLog = continuesRun })] };
 
@@ -81,7 +85,7 @@ internal sealed class RunSupervisor(
         bool isFirstOnMachine = directory.JoinedConfig is null && request.Launched is not { LocalRank: > 0 };
         return new WorkerGroup(plan.Workers, LogAndShow)
         {
-            Logs = plan.Workers is [{ LogFile: { } only }] ? only : directory.Location + Path.DirectorySeparatorChar,
+            Logs = Logs,
             First = isFirstOnMachine ? plan.Workers[0].Name : null,
             StartsRun = await StartsRunAsync(plan, ct),
             Staggers = options.Staggers,

@@ -52,9 +52,7 @@ internal sealed class RunText(bool isVerbose = false)
     /// <summary>The last known progress, which remains when the workers no longer report any.</summary>
     private RunProgress? _lastProgress;
 
-    /// <summary>Whether a worker has announced the plan, so that the start-up is over.</summary>
-    private bool _hasWorkerSpoken;
-
+    private bool _hasStepped;
     private bool _isFinished;
     private int _nameWidth = LauncherName.Length;
 
@@ -73,6 +71,7 @@ internal sealed class RunText(bool isVerbose = false)
                 break;
             case RunProgressed progressed:
                 _progress = progressed.Progress;
+                _hasStepped |= progressed.HasStepped;
                 _lastProgress = progressed.Progress ?? _lastProgress;
                 if (_footer is null) ShowIfDue(progressed);
                 break;
@@ -122,25 +121,39 @@ internal sealed class RunText(bool isVerbose = false)
 
     private void PrintOutput(WorkerOutput output)
     {
-        if (MessageLine.Parse(output.Text) is { } message)
+        int start = MessageLine.IndexIn(output.Text);
+        if (start < 0)
         {
-            message = message.About(output.Worker);
-            if (message.Level is LogLevel.Debug)
-            {
-                Say(message with { Text = $"[{output.Worker}] {message.Text}" });
-                return;
-            }
-
-            _hasWorkerSpoken = true;
-            if (_common.IsRepeated(output.Worker, message)) return;
-            Say(message.Level is LogLevel.Error ? message with { Text = $"Error: {message.Text}" } : message);
+            PrintProgramLine(output);
             return;
         }
 
+        string before = output.Text[..start].TrimEnd();
+        if (before.Length > 0) PrintProgramLine(output with { Text = before });
+        PrintMessage(output.Worker, MessageLine.Parse(output.Text[start..])!.Value.About(output.Worker));
+    }
+
+    private void PrintProgramLine(WorkerOutput output)
+    {
         // A line that overwrites a bar counts as a bar at first, so it may have been shown as one.
         bool isShown = _shownBars.GetValueOrDefault(output.Worker)?.Remove(output.Text) is true;
         bool isRepeated = _common.IsRepeated(output);
         if (!isRepeated && !isShown) Write(output);
+    }
+
+    private void PrintMessage(string worker, MessageLine message)
+    {
+        if (message.Level is LogLevel.Debug)
+        {
+            Say(message with { Text = $"[{worker}] {message.Text}" });
+            return;
+        }
+
+        if (_common.IsRepeated(worker, message)) return;
+        if (message.Level is LogLevel.Error) message = message with { Text = $"Error: {message.Text}" };
+
+        // A worker's problems must reach the terminal even if the output goes to a file.
+        Say(message, isError: message.Level >= LogLevel.Warning);
     }
 
     private void PrintResults(GroupFinished finished)
@@ -173,7 +186,7 @@ internal sealed class RunText(bool isVerbose = false)
     private void ShowBars(WorkerBars bars)
     {
         // One of Dpwa's messages has overwritten a bar, and will follow as a line.
-        string[] texts = [.. bars.Bars.Where(bar => MessageLine.Parse(bar) is null)];
+        string[] texts = [.. bars.Bars.Where(bar => MessageLine.IndexIn(bar) < 0)];
         _bars[(_indexes.GetValueOrDefault(bars.Worker), bars.IsError)] = [.. texts.Select(bar => Line(bars.Worker, bar))];
         if (_footer is not null || !ShowsProgramBars || !TryTakeTurn(bars.Worker, bars.Time)) return;
 
@@ -200,13 +213,13 @@ internal sealed class RunText(bool isVerbose = false)
     private string[] FooterLines()
     {
         string[] programBars = ShowsProgramBars ? [.. _bars.Values.SelectMany(lines => lines)] : [];
-        if (_progress is { Done: < 1 } progress) return [.. programBars, OwnLine(BarOf(progress))];
+        if (_progress is { Done: < 1 } progress) return [.. programBars, OwnLine(BarOf(progress), _out)];
         if (programBars.Length > 0) return programBars;
 
         // Imports and data can take minutes, and so can the final merge on a slow link.
-        if (_progress is not null) return [OwnLine(_out.Colour("Finishing...", Ansi.Dim))];
-        bool isStarting = _indexes.Count > 0 && !_hasWorkerSpoken && _lastProgress is null;
-        return isStarting ? [OwnLine(_out.Colour("Waiting for the first step...", Ansi.Dim))] : [];
+        if (_progress is not null) return [OwnLine(_out.Colour("Finishing...", Ansi.Dim), _out)];
+        bool isStarting = _indexes.Count > 0 && !_hasStepped;
+        return isStarting ? [OwnLine(_out.Colour("Waiting for the first step...", Ansi.Dim), _out)] : [];
     }
 
     private string BarOf(RunProgress progress)
@@ -230,7 +243,7 @@ internal sealed class RunText(bool isVerbose = false)
     private void Write(WorkerOutput output) =>
         (output.IsError ? Console.Error : Console.Out).WriteLine(Line(output.Worker, output.Text, output.IsError));
 
-    private void Say(MessageLine message)
+    private void Say(MessageLine message, bool isError = false)
     {
         if (message.Level is LogLevel.Debug && !isVerbose) return;
 
@@ -243,7 +256,9 @@ internal sealed class RunText(bool isVerbose = false)
             LogLevel.Warning => Ansi.Yellow,
             _ => Ansi.Red,
         };
-        foreach (string row in WordWrap.Rows(text, TextWidth)) WriteOwn(colour is null ? _out.Foreign(row) : _out.Colour(row, colour));
+        (TextWriter stream, Ansi colours) = isError ? (Console.Error, _error) : (Console.Out, _out);
+        foreach (string row in WordWrap.Rows(text, TextWidth))
+            stream.WriteLine(OwnLine(colour is null ? colours.Foreign(row) : colours.Colour(row, colour), colours));
     }
 
     /// <summary>The paths in the workers' messages are absolute, because other machines see them too.</summary>
@@ -254,7 +269,8 @@ internal sealed class RunText(bool isVerbose = false)
         return text.Replace($" {folder}{separator}", $" .{separator}", StringComparison.Ordinal);
     }
 
-    private void WriteOwn(string text) => Console.Out.WriteLine(OwnLine(text));
+    private void WriteOwn(string text) => Console.Out.WriteLine(OwnLine(text, _out));
 
-    private string OwnLine(string text) => $"{_out.Colour(LauncherName.PadRight(_nameWidth), Ansi.Bold)} {_separator} {text}";
+    private string OwnLine(string text, Ansi colours) =>
+        $"{colours.Colour(LauncherName.PadRight(_nameWidth), Ansi.Bold)} {_separator} {text}";
 }

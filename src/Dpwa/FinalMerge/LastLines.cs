@@ -57,7 +57,7 @@ internal static class LastLines
         if (Math.Round(throughput.Ratio, 1) < GoodRatio)
             return $"Only {ratio}, mainly because {Cause(throughput.Loss, run)}";
         if (run.Sharing.CoresDividedWith(throughput.Fastest) is { } cores)
-            return $"{ratio} (on {throughput.Fastest.Processors.CpuCount} of {cores} cores)";
+            return $"{ratio} (it had {throughput.Fastest.Processors.CpuCount} of {cores} cores)";
         return ratio;
     }
 
@@ -66,6 +66,8 @@ internal static class LastLines
     {
         if (run.MissingShare >= MinMissingShare && run.MissingShare * run.Workers.Sum(worker => worker.Steps) > MinMissingSteps)
             yield return Invariant($"The model lacks about {100 * run.MissingShare:0} % of the updates.");
+        if (run.HasSlowLink)
+            yield return "On a link this slow, one machine may learn as much in that time.";
         if (run.HasMixedData)
             yield return $"The workers' data differed, so check the model. Likely causes: {Wording.Current.CausesOfOtherData}.";
         if (run.SilenceWarning is { } warning)
@@ -104,7 +106,7 @@ internal static class LastLines
         return loss.Kind switch
         {
             Bottleneck.SlowWorker => Invariant($"{loss.Worker} was {loss.Amount:0.0} times slower"),
-            Bottleneck.Link => $"{loss.Worker} waited for its link for {percent} of the time. Longer steps or a faster link would help",
+            Bottleneck.Link => $"{loss.Worker} spent {percent} of the time in exchanges. Larger batches or a faster link would help",
             Bottleneck.Repeats => $"{percent} of the {UnitOf(run)} were repeats, as after an outage or on a slow link",
             Bottleneck.End when run.MergeTime > 0.5 * loss.Amount * (run.Duration - run.StartupTime) =>
                 $"the final merge took {Words.Duration(run.MergeTime)}. A faster link or a longer run would help",
@@ -120,7 +122,7 @@ internal static class LastLines
         if (run.PlannedSamples + run.SamplesRead > 0)
             yield return Coverage(run);
         if (run.Loss is { } loss)
-            yield return Invariant($"loss {loss:G4}");
+            yield return Invariant($"training loss {loss:G4}");
     }
 
     private static string Shares(RunSummary run)

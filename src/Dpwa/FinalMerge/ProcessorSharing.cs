@@ -15,14 +15,14 @@ internal sealed record ProcessorSharing(string[] Competitors, bool IsGpu, Worker
 
     public static ProcessorSharing Among(WorkerEntry[] trainers)
     {
-        WorkerEntry[] known = Array.FindAll(trainers, worker => worker.Host is not "" && worker.Processors != default);
+        WorkerEntry[] known = Array.FindAll(trainers, worker => worker.Processors != default);
         IEnumerable<WorkerEntry>? onOneGpu = known
             .Where(worker => worker.Processors.Gpus != 0)
-            .GroupBy(worker => (worker.Host, worker.Processors.Gpus))
+            .GroupBy(worker => (worker.Processors.Machine, worker.Processors.Gpus))
             .FirstOrDefault(group => group.Count() > 1);
         IEnumerable<WorkerEntry>? onBusyCores = known
             .Where(worker => worker.Processors.Gpus == 0)
-            .GroupBy(worker => (worker.Host, worker.Processors.Cpus))
+            .GroupBy(worker => (worker.Processors.Machine, worker.Processors.Cpus))
             .FirstOrDefault(group => group.Count() > 1 && group.Sum(worker => worker.Processors.CpuPercent) >= BusyPercent);
         IEnumerable<WorkerEntry> competitors = onOneGpu ?? onBusyCores ?? [];
         return new ProcessorSharing([.. competitors.Select(worker => worker.Name)], IsGpu: onOneGpu is not null, known);
@@ -34,7 +34,7 @@ internal sealed record ProcessorSharing(string[] Competitors, bool IsGpu, Worker
         if (worker.Processors.Gpus != 0 || worker.Processors.CpuPercent < BusyPercent)
             return null;
         int cores = Trainers
-            .Where(other => other.Host == worker.Host)
+            .Where(other => other.Processors.Machine == worker.Processors.Machine)
             .DistinctBy(other => other.Processors.Cpus)
             .Sum(other => other.Processors.CpuCount);
         return cores > worker.Processors.CpuCount ? cores : null;

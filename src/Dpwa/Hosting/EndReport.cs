@@ -37,6 +37,7 @@ internal sealed class EndReport(
             WhyCoverageIsUnknown = data.WhyCoverageIsUnknown(members, ledger.Plan.Terms.Data),
             HasSpareRanks = context.Options.HasToken,
             Unit = loop.Plan.Unit,
+            HasSlowLink = end.Request.HasSlowLink,
             IsLeaving = end.Request.IsLeaving,
         };
 

@@ -16,10 +16,10 @@ internal sealed class FinalOffer(
     /// <summary>The time for which the saver waits without progress. A relay may be restarting, or writing a large file.</summary>
     private static readonly TimeSpan MaxStall = TimeSpan.FromMinutes(1);
 
-    private volatile FinalModel? _final;
     /// <summary>The time after which the user is told why the worker has not exited yet.</summary>
     private static readonly TimeSpan LongUpload = TimeSpan.FromSeconds(15);
 
+    private volatile FinalModel? _final;
     private volatile bool _isInterrupted;
     private TimeSpan? _progressedAt;
     private TimeSpan? _awaitedSince;

@@ -88,7 +88,7 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
             Environment.Exit(0);
         }
 
-        // An unhandled exception or a signal ends the process without this event.
+        // A crash or a signal ends the process without this event.
         AppDomain.CurrentDomain.ProcessExit += (_, _) =>
         {
             if (Environment.ExitCode == 0)
@@ -98,9 +98,9 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
         // The runtime would abort, and the launcher would report a crash instead of the user's mistake.
         AppDomain.CurrentDomain.UnhandledException += (_, unhandled) =>
         {
-            if (unhandled.ExceptionObject is not DpwaException mistake)
+            if (unhandled.ExceptionObject is not (DpwaConfigurationException or DpwaJoinException))
                 return;
-            StandardError.Instance.ProgramFailed(mistake.Message);
+            StandardError.Instance.ProgramFailed($"{unhandled.ExceptionObject}");
             Environment.Exit(1);
         };
     }

@@ -8,24 +8,37 @@ namespace Dpwa.Hosting;
 /// <summary>Asks the operating system which processors this process trains on, and how busy it keeps its CPUs.</summary>
 internal sealed class ProcessorMeter : IProcessorMeter
 {
-    private TimeSpan _cpuTimeAtStart;
+    private TimeSpan _demandAtStart;
 
-    public void Start() => _cpuTimeAtStart = Environment.CpuUsage.TotalTime;
+    public void Start() => _demandAtStart = Demand();
 
     public Processors Read(TimeSpan elapsed)
     {
         int count = Math.Min(Environment.ProcessorCount, Processors.MaxCpus);
-        TimeSpan used = Environment.CpuUsage.TotalTime - _cpuTimeAtStart;
+        TimeSpan used = Demand() - _demandAtStart;
         double load = elapsed > TimeSpan.Zero ? used / elapsed / count : 0;
-        return new Processors(GpuHash(), CpuHash(), count, (int)Math.Clamp(100 * load, 0, 100));
+        return new Processors(MachineHash(), GpuHash(), CpuHash(), count, (int)Math.Clamp(100 * load, 0, 100));
     }
+
+    /// <summary>Returns the CPU time so far. On Linux, it includes the main thread's wait for a core that other programs use.</summary>
+    private static TimeSpan Demand()
+    {
+        string[] fields = LineOf("/proc/self/schedstat", start: "").Split(' ');
+        long waitedNanoseconds = fields is [_, var waited, ..] && long.TryParse(waited, out long value) ? value : 0;
+        return Environment.CpuUsage.TotalTime + TimeSpan.FromMicroseconds(waitedNanoseconds / 1000);
+    }
+
+    /// <summary>Rented machines often have the same name, so the hash includes the ID that Linux draws at each boot.</summary>
+    private static uint MachineHash() => HashOf(Environment.MachineName + LineOf("/proc/sys/kernel/random/boot_id", start: ""));
 
     /// <summary><c>dpwa run</c> always names a worker's GPUs. Other launchers may show each worker all, and let it choose.</summary>
     private static uint GpuHash()
     {
         string? gpus = Environment.GetEnvironmentVariable("CUDA_VISIBLE_DEVICES");
         bool isKnown = WorkerReports.OfThisProcess is not null && gpus is not (null or "" or "-1");
-        return isKnown ? HashOf(gpus!) : 0;
+
+        // Slurm may confine each task to its own GPU, which all of them then call 0.
+        return isKnown ? HashOf($"{gpus} {Environment.GetEnvironmentVariable("SLURM_PROCID")}") : 0;
     }
 
     private static uint CpuHash()
@@ -37,16 +50,21 @@ internal sealed class ProcessorMeter : IProcessorMeter
         }
 
         // Process.ProcessorAffinity has only the first 64 CPUs. macOS has no affinity, so all its workers get the same hash.
-        try
-        {
-            IEnumerable<string> status = File.ReadLines("/proc/self/status");
-            return HashOf(status.FirstOrDefault(line => line.StartsWith("Cpus_allowed_list", StringComparison.Ordinal)) ?? "");
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            return HashOf("");
-        }
+        return HashOf(LineOf("/proc/self/status", start: "Cpus_allowed_list"));
     }
 
     private static uint HashOf(string text) => Math.Max(1, (uint)NameHash.Of(text));
+
+    /// <summary>Returns the first line of a file that has a certain start; empty if there is none, or no such file.</summary>
+    private static string LineOf(string path, string start)
+    {
+        try
+        {
+            return File.ReadLines(path).FirstOrDefault(line => line.StartsWith(start, StringComparison.Ordinal), "");
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            return "";
+        }
+    }
 }

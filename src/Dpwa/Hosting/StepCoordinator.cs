@@ -106,7 +106,7 @@ internal sealed class StepCoordinator(
             return;
 
         string method = methods.Method.Name;
-        loop.Text.LogPlan(method);
+        loop.Text.LogPlan(method, arrived: 1 + heartbeats.View.Live.Count(peer => peer.HasJoined));
         if (loop.Plan.Request?.Data == DataKind.Own && method == GossipMethods.Sparse)
             context.Log.SparseWithOwnData();
     }

@@ -15,6 +15,12 @@ internal sealed class TrialSteps
     private const int MinMeasured = 3;
     private const int MaxMeasured = 12;
 
+    /// <summary>A loader with several processes delivers its batches in bursts. So uneven steps are measured for longer.</summary>
+    private const int MaxMeasuredIfUneven = 64;
+
+    /// <summary>With this many long steps, they belong to the training, and are no evaluations.</summary>
+    private const int MinLongSteps = 3;
+
     /// <summary>Slow steps are measured only for this long.</summary>
     private static readonly TimeSpan MaxTime = TimeSpan.FromSeconds(30);
 
@@ -30,12 +36,25 @@ internal sealed class TrialSteps
         {
             if (_durations.Count < MinMeasured)
                 return false;
-            return _durations.Count >= MaxMeasured || _lastEndedAt - _warmUpEndedAt >= MaxTime;
+            int wanted = LongSteps == 0 ? MaxMeasured : MaxMeasuredIfUneven;
+            return _durations.Count >= wanted || _lastEndedAt - _warmUpEndedAt >= MaxTime;
         }
     }
 
-    /// <summary>The median duration, which an evaluation between two steps does not change; null if there are too few steps.</summary>
-    public TimeSpan? Median => Count < Required ? null : _durations.Order().ElementAt(_durations.Count / 2);
+    /// <summary>The duration of a step, which an evaluation between two steps does not change; null if there are too few steps.</summary>
+    public TimeSpan? Duration
+    {
+        get
+        {
+            if (Count < Required)
+                return null;
+            return LongSteps < MinLongSteps ? Median : TimeSpan.FromSeconds(_durations.Average(step => step.TotalSeconds));
+        }
+    }
+
+    private TimeSpan Median => _durations.Order().ElementAt(_durations.Count / 2);
+
+    private int LongSteps => _durations.Count(step => step > 4 * Median);
 
     /// <summary>Records the end of a step.</summary>
     /// <param name="now">The time.</param>

@@ -1,6 +1,8 @@
+using System.Diagnostics;
 using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Methods;
+using Dpwa.Monitoring;
 using Dpwa.Storage;
 using Dpwa.Training;
 using Dpwa.Transport;
@@ -55,7 +57,16 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
     /// <summary>Writes the report, and never returns. An exception or an exit would let the program save its untrained model.</summary>
     public void End()
     {
-        CreateReport().Write(folder);
+        try
+        {
+            CreateReport().Write(folder);
+        }
+        catch (Exception e)
+        {
+            context.Log.ProgramFailed($"The trial cannot report its result: {e.Message}");
+            Process.GetCurrentProcess().Kill();
+        }
+
         using var never = new ManualResetEventSlim();
         never.Wait();
     }
@@ -76,7 +87,7 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
         return new TrialReport
         {
             StepsTaken = _steps.Count,
-            StepSeconds = _steps.Median?.TotalSeconds,
+            StepSeconds = _steps.Duration?.TotalSeconds,
             Workers = workers,
             Weights = layout.ElementsOf(TensorRole.Parameter),
             ModelBytes = layout.PayloadLength,

@@ -179,14 +179,14 @@ internal static class MembershipFormat
     }
 
     private static Schema.Processors ToSchema(Processors own) =>
-        new() { Gpus = own.Gpus, Cpus = own.Cpus, CpuCount = own.CpuCount, CpuPercent = own.CpuPercent };
+        new() { Machine = own.Machine, Gpus = own.Gpus, Cpus = own.Cpus, CpuCount = own.CpuCount, CpuPercent = own.CpuPercent };
 
     private static Processors From(Schema.Processors? fields)
     {
         if (fields is null)
             return default;
         int count = Untrusted.Number(fields.CpuCount, Processors.MaxCpus);
-        return new Processors(fields.Gpus, fields.Cpus, count, Untrusted.Number(fields.CpuPercent, 100));
+        return new Processors(fields.Machine, fields.Gpus, fields.Cpus, count, Untrusted.Number(fields.CpuPercent, 100));
     }
 
     private static Schema.FinalModel ToSchema(FinalModel final)

@@ -83,7 +83,13 @@ internal sealed class RunHistory
     /// <param name="age">Its age when the checkpoint was written.</param>
     public void Resume(uint id, TimeSpan age)
     {
-        Backdate(age - _ageAtLastStep);
+        // The age already includes one start-up. Another one would count as time in which the workers should have trained.
+        lock (_lock)
+        {
+            _ownBeginning = _endpoint.Now - age;
+            MarkBegunBy(_ownBeginning);
+        }
+
         _ageAtLastStep = age;
         if (id != 0)
             _identity.Restore(id);

@@ -206,15 +206,15 @@ internal static partial class LogMessages
     [LoggerMessage(210, LogLevel.Warning, "{Peer} is cut off. The training continues without it until it responds again.")]
     public static partial void PeerIsCutOff(this ILogger logger, string peer);
 
-    [LoggerMessage(290, LogLevel.Warning, "{Peer} has exited or is lost. The training continues without it, and it can rejoin later.")]
+    [LoggerMessage(290, LogLevel.Warning, "{Peer} has exited or is lost. The training continues. To rejoin, run its command again.")]
     public static partial void PeerIsGone(this ILogger logger, string peer);
 
     [LoggerMessage(
         291,
         LogLevel.Warning,
-        "The link is slow for this model: uploading its trained weights takes this worker about {Steps:N0} steps. The workers then learn "
-            + "much less from each other, however many samples they read. Train fewer weights, as with LoRA, or use longer steps or a "
-            + "faster link.")]
+        "The link is too slow for this model: this worker trains about {Steps:N0} steps in the time that it needs to upload its weights "
+            + "once. The workers then learn little from each other. Use a faster link or larger batches, or train fewer weights, as with "
+            + "LoRA.")]
     public static partial void LinkIsSlow(this ILogger logger, double steps);
 
     [LoggerMessage(292, LogLevel.Error, "{Why}")]
@@ -335,7 +335,7 @@ internal static partial class LogMessages
         "This worker saves to {Beside} instead of overwriting {Path}, which may hold the final model of workers that finished without it.")]
     public static partial void SavesBeside(this ILogger logger, string path, string beside);
 
-    [LoggerMessage(124, LogLevel.Debug, "This worker starts from the weights of {Peer}, because its own initial weights differ.")]
+    [LoggerMessage(124, LogLevel.Information, "This worker starts from the weights of {Peer}, because its own initial weights differ.")]
     public static partial void StartsFromPeer(this ILogger logger, string peer);
 
     [LoggerMessage(120, LogLevel.Information, "{Worker} is still training, so the final merge waits {HowLong}.")]
@@ -539,8 +539,8 @@ internal static partial class LogMessages
     [LoggerMessage(159, LogLevel.Warning, "This worker does not continue from the checkpoint that it wrote when it was cut off. {Why}")]
     public static partial void CannotResumeAfterCutOff(this ILogger logger, string why);
 
-    [LoggerMessage(160, LogLevel.Information, "{Text}")]
-    public static partial void Plan(this ILogger logger, string text);
+    [LoggerMessage(EventId = 160, Message = "{Text}")]
+    public static partial void Plan(this ILogger logger, LogLevel level, string text);
 
     [LoggerMessage(161, LogLevel.Warning, "The final merge leaves out {Peer}, because it has sent malformed data.")]
     public static partial void MergeRejectsMalformed(this ILogger logger, string peer);
@@ -572,7 +572,7 @@ internal static partial class LogMessages
             + "set 'final_model: all' in dpwa.yaml.")]
     public static partial void SavesOwnWeights(this ILogger logger);
 
-    [LoggerMessage(165, LogLevel.Information, "This worker stays until its peers have the result of the run.")]
+    [LoggerMessage(165, LogLevel.Debug, "This worker stays until its peers have the result of the run.")]
     public static partial void StaysForPeers(this ILogger logger);
 
     [LoggerMessage(166, LogLevel.Debug, "This worker waits for {Saver}, to start from the final model of the last run.")]

@@ -38,6 +38,17 @@ internal readonly record struct MessageLine(LogLevel Level, string Text)
         return new MessageLine(LogLevel.Information, text);
     }
 
+    /// <summary>Returns the index at which a message begins in a line, which the program may have left unfinished; or else -1.</summary>
+    public static int IndexIn(string line)
+    {
+        int index = line.IndexOf(Prefix, StringComparison.Ordinal);
+        if (index <= 0 || string.IsNullOrWhiteSpace(line[..index]))
+            return index;
+
+        // Without a label, the program's own words are more likely than a message.
+        return Parse(line[index..]) is { Level: not LogLevel.Information } ? index : -1;
+    }
+
     /// <summary>Returns the message with the name of its worker, for a console that shows several workers.</summary>
     public MessageLine About(string worker) =>
         this with { Text = Text.Replace("this worker", worker, StringComparison.OrdinalIgnoreCase) };

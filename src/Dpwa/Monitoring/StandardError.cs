@@ -11,7 +11,7 @@ internal sealed class StandardError : SingleLogger
 
     public static ILogger Instance { get; } = new StandardError();
 
-    /// <summary>The file or folder in which the launcher keeps this process's output; null without a launcher.</summary>
+    /// <summary>The folder in which the launcher keeps this process's output; null without a launcher.</summary>
     public static string? LauncherLogs { get; } = Environment.GetEnvironmentVariable(LogsVariable) is { Length: > 0 } path ? path : null;
 
     /// <summary>Returns the log of the options, or the standard error stream if they have none.</summary>

@@ -40,6 +40,9 @@ internal sealed class WorkerPolicies
         }
     }
 
+    /// <summary>Whether this worker has warned that its link is too slow for the model. Only the training thread uses it.</summary>
+    public bool HasSlowLink { get; set; }
+
     /// <summary>Whether the data seem to be non-IID.</summary>
     public bool IsNonIid
     {

@@ -16,9 +16,13 @@ internal sealed class LoopTimer(TimeSpan began)
     /// <summary>A shorter delay is more likely due to the scheduler or the garbage collector.</summary>
     private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(250);
 
+    /// <summary>Long steps that follow each other more closely are part of the work, as when a loader delivers in bursts.</summary>
+    private const int MinStepsBetweenPauses = 20;
+
     private TimeSpan _stepBegan = began;
     private TimeSpan _exchanges;
     private TimeSpan _usualStep;
+    private long _lastLongStep = -MinStepsBetweenPauses;
 
     /// <summary>The start of the first step.</summary>
     public TimeSpan Began { get; } = began;
@@ -47,8 +51,11 @@ internal sealed class LoopTimer(TimeSpan began)
             return step;
 
         bool isUnusual = _usualStep > TimeSpan.Zero && step > PauseFactor * _usualStep;
-        bool hasPaused = isUnusual && step > MinPause;
-        TimeSpan pause = hasPaused ? step - _usualStep : TimeSpan.Zero;
+        bool isLong = isUnusual && step > MinPause;
+        bool isRare = Steps - _lastLongStep >= MinStepsBetweenPauses;
+        TimeSpan pause = isLong && isRare ? step - _usualStep : TimeSpan.Zero;
+        if (isLong)
+            _lastLongStep = Steps;
         _usualStep = StepTimer.Smooth(_usualStep, step);
         return pause;
     }

@@ -1,6 +1,7 @@
 using Dpwa.Execution;
 using Dpwa.Monitoring;
 using Dpwa.Progress;
+using Microsoft.Extensions.Logging;
 using static System.FormattableString;
 
 namespace Dpwa.Training;
@@ -11,9 +12,6 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
     /// <summary>With fewer steps per worker, a higher learning rate no longer makes up for the missing ones.</summary>
     public const int FewSteps = 200;
 
-    /// <summary>The room in a terminal of 80 columns, behind the launcher's prefix.</summary>
-    private const int MaxLine = 73;
-
     private bool HasOwnData => plan.Request!.Data == DataKind.Own;
 
     private double Split => plan.Request is null ? scaling.WorldSize : plan.Split;
@@ -22,21 +20,25 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
     private string UpTo => context.Options.HasToken ? "up to " : "";
 
     /// <summary>Logs the first two lines of a run: its length, as far as it is known, and what becomes of its recipe.</summary>
-    public void LogPlan(string method)
+    /// <param name="method">The name of the averaging method.</param>
+    /// <param name="arrived">The number of workers that have joined so far, including this one.</param>
+    public void LogPlan(string method, int arrived)
     {
         if (plan.Request is not null)
             plan.ReadLedger();
         string workers = context.Options.HasToken ? $"Up to {scaling.WorldSize} workers" : $"{scaling.WorldSize} workers";
         string logs = StandardError.LauncherLogs is { } path ? $" Logs: {path}" : "";
-        string line = $"{workers} {DescribeWork()}{DescribeSamples()}.{logs}";
-        context.Log.Plan(line.Length <= MaxLine ? line : $"{workers} {DescribeWork()}.{logs}");
-        context.Log.Plan($"Method {method}{DescribeChanges()}");
+
+        // With a token, the first line has named this machine's workers as soon as they had their ranks.
+        LogLevel level = context.Options.HasToken ? LogLevel.Debug : LogLevel.Information;
+        context.Log.Plan(level, $"{workers} {DescribeWork()}{DescribeSamples()}.{logs}");
+        context.Log.Plan(LogLevel.Information, $"Method {method}{DescribeChanges()}");
         if (scaling.FinalFactor is null)
             return;
 
         scaling.LogDetails(Split);
         if (plan.Request is not null)
-            WarnIfShort();
+            WarnIfShort(context.Options.HasToken ? arrived : scaling.WorldSize);
     }
 
     /// <summary>Returns what has become of the recipe, for the summary; null if Dpwa has not changed it.</summary>
@@ -92,9 +94,8 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
         return Invariant($"{accumulation}, learning rate {UpTo}× {factor:0.##}{hint}");
     }
 
-    private void WarnIfShort()
+    private void WarnIfShort(int workers)
     {
-        int workers = scaling.WorldSize;
         double stepsPerWorker = plan.StepsPerWorker(workers);
         bool losesHalfOfSteps = !HasOwnData && workers >= 2 * plan.Split;
         if (losesHalfOfSteps && stepsPerWorker is > 0 and < FewSteps)

@@ -11,9 +11,9 @@ public sealed class QuietRunTests
     private static readonly LaunchEvent[] Events =
     [
         new WorkerStarted("w1", ProcessId: 7, Cpus: null, Restarts: 0),
-        new WorkerOutput("w1", "dpwa: debug: This worker stands by.", IsError: true),
+        new WorkerOutput("w1", "Loading... dpwa: debug: This worker stands by.", IsError: true),
         new WorkerOutput("w1", "dpwa: 2 workers share 800 steps.", IsError: true),
-        new WorkerOutput("w2", "dpwa: 2 workers share 800 steps.", IsError: true),
+        new WorkerOutput("w2", "     dpwa: 2 workers share 800 steps.", IsError: true),
         new WorkerOutput("w1", "loss 3.1", IsError: false),
         new WorkerOutput("w1", "dpwa: warning: This worker has lost its relay.", IsError: true),
         new WorkerOutput("w2", "dpwa: warning: This worker has lost its relay.", IsError: false),
@@ -25,6 +25,7 @@ public sealed class QuietRunTests
     {
         string[] expected =
         [
+            "w1   | Loading...",
             "dpwa | 2 workers share 800 steps.",
             "w1   | loss 3.1",
             "dpwa | Warning: w1 has lost its relay.",
@@ -47,7 +48,14 @@ public sealed class QuietRunTests
 
     private static string[] Shown(bool isVerbose)
     {
-        Assert.SkipUnless(Console.IsOutputRedirected, "A terminal gets colors and another separator.");
-        return Command.OutputOf(() => Array.ForEach(Events, new RunText(isVerbose).Show)).ReplaceLineEndings("\n").TrimEnd().Split('\n');
+        Assert.SkipUnless(Console.IsOutputRedirected && Console.IsErrorRedirected, "A terminal gets colors and another separator.");
+        TextWriter errors = Console.Error;
+        string output = Command.OutputOf(() =>
+        {
+            Console.SetError(Console.Out);
+            Array.ForEach(Events, new RunText(isVerbose).Show);
+        });
+        Console.SetError(errors);
+        return output.ReplaceLineEndings("\n").TrimEnd().Split('\n');
     }
 }

@@ -51,7 +51,7 @@ public sealed class ThroughputTests
         [
             "Done: 1 min 40 s of training after 46 s of start-up",
             "2.0 × the samples per second of the fastest worker",
-            "w1 50 %, w2 50 %; all samples read; loss 1.829",
+            "w1 50 %, w2 50 %; all samples read; training loss 1.829",
             "Saved by w1: /out",
         ];
         Assert.Equal(expected, LastLines.Of(Summary(First, Second)).Select(line => line.Text));
@@ -65,7 +65,7 @@ public sealed class ThroughputTests
     public void The_time_in_exchanges_is_blamed_on_the_link_and_does_not_flatter_the_ratio()
     {
         var time = new TimeSpent(Seconds(100), Exchanges: Seconds(60));
-        AssertCause("0.8", "w1 waited for its link for 60 %", Summary(First with { Time = time }, Second with { Time = time }));
+        AssertCause("0.8", "w1 spent 60 % of the time in exch", Summary(First with { Time = time }, Second with { Time = time }));
     }
 
     [Fact]
@@ -93,17 +93,17 @@ public sealed class ThroughputTests
     [InlineData(7, 8, 1, 90, "2.0 × the samples per second of the fastest worker")]
     [InlineData(0, 0, 1, 45, "w1 and w2 shared their cores, so the gain over one worker is unknown")]
     [InlineData(0, 0, 1, 10, "2.0 × the samples per second of the fastest worker")]
-    [InlineData(0, 0, 2, 90, "2.0 × the samples per second of the fastest worker (on 4 of 8 cores)")]
+    [InlineData(0, 0, 2, 90, "2.0 × the samples per second of the fastest worker (it had 4 of 8 cores)")]
     public void Workers_that_compete_for_a_processor_get_no_ratio(uint firstGpu, uint secondGpu, uint secondCpus, int load, string line)
     {
-        WorkerEntry first = First with { Processors = new Processors(firstGpu, Cpus: 1, CpuCount: 4, load) };
-        WorkerEntry second = Second with { Processors = new Processors(secondGpu, secondCpus, CpuCount: 4, load) };
+        WorkerEntry first = First with { Processors = new Processors(Machine: 1, firstGpu, Cpus: 1, CpuCount: 4, load) };
+        WorkerEntry second = Second with { Processors = new Processors(Machine: 1, secondGpu, secondCpus, CpuCount: 4, load) };
 
         RunSummary summary = Summary(first, second);
 
         Assert.Equal(line, LastLines.Gain(summary));
         Assert.Equal(line.Contains('×'), summary.ThroughputRatio is not null);
-        Assert.NotNull(Summary(first, second with { Host = "other" }).ThroughputRatio);
+        Assert.NotNull(Summary(first, second with { Processors = second.Processors with { Machine = 2 } }).ThroughputRatio);
     }
 
     [Fact]
@@ -120,6 +120,17 @@ public sealed class ThroughputTests
         }
 
         Assert.Equal(new TimeSpent(Seconds(56), Exchanges: Seconds(2.5), Pauses: Seconds(29.5 + 20)), spent);
+    }
+
+    [Fact]
+    public void The_waits_for_a_loader_that_delivers_in_bursts_are_no_pauses()
+    {
+        var timer = new LoopTimer(began: TimeSpan.Zero);
+        TimeSpent spent = default;
+        for (int step = 1; step <= 400; step++)
+            spent += timer.EndStep(spent.Total + Seconds(step % 8 == 0 ? 1.46 : 0.02));
+
+        Assert.InRange(spent.Pauses / spent.Total, 0, 0.02);
     }
 
     private static TimeSpan Seconds(double seconds) => TimeSpan.FromSeconds(seconds);

@@ -12,7 +12,7 @@ public sealed class TrialStepsTests
     {
         Take(60, 20, 5, 1, 9, 1, 1);
 
-        Assert.Equal(TimeSpan.FromSeconds(1), _steps.Median);
+        Assert.Equal(TimeSpan.FromSeconds(1), _steps.Duration);
         Assert.False(_steps.AreEnough);
     }
 
@@ -29,11 +29,20 @@ public sealed class TrialStepsTests
     }
 
     [Fact]
+    public void The_waits_for_a_loader_that_delivers_in_bursts_belong_to_the_step()
+    {
+        while (!_steps.AreEnough)
+            Take(_steps.Count % 8 == 0 ? 1.46 : 0.02);
+
+        Assert.Equal(0.2, _steps.Duration!.Value.TotalSeconds, tolerance: 0.01);
+    }
+
+    [Fact]
     public void Too_few_steps_give_no_result()
     {
         Take(1, 1, 1, 1, 1);
 
-        Assert.Null(_steps.Median);
+        Assert.Null(_steps.Duration);
     }
 
     [Fact]
@@ -42,7 +51,7 @@ public sealed class TrialStepsTests
         for (int step = 1; step <= TrialSteps.Required; step++)
             _steps.Add(TimeSpan.FromSeconds(step), shareOfBatch: 0.25);
 
-        Assert.Equal(TimeSpan.FromSeconds(4), _steps.Median);
+        Assert.Equal(TimeSpan.FromSeconds(4), _steps.Duration);
     }
 
     private void Take(params double[] durations)

@@ -53,6 +53,18 @@ public class MethodChoiceTests
         Assert.All(run.Workers, worker => Assert.Equal(lines, worker.Logs.Of(nameof(LogMessages.NetworkIsFast)).Length));
     }
 
+    /// <summary>With a model this small, heartbeats and headers take about half of the link.</summary>
+    [Theory]
+    [InlineData(128, 0)]
+    [InlineData(800, 1)]
+    public void Sparse_gossip_warns_once_of_a_link_that_is_too_slow_for_the_model(double stepsPerModel, int lines)
+    {
+        using var run = new NoisyQuadratic(2) { Options = new() { Method = "sparse" }, Network = NoisyQuadratic.Links(stepsPerModel) };
+        run.Train(1200);
+
+        Assert.All(run.Workers, worker => Assert.Equal(lines, worker.Logs.Of(nameof(LogMessages.LinkIsSlow)).Length));
+    }
+
     [Fact]
     public void Fast_neighbors_on_the_same_machine_do_not_hide_a_slow_network()
     {

@@ -92,7 +92,7 @@ public sealed class RestartTests : TokenTest
         await using DpwaProcess again = Start("first", invite);
 
         Assert.Equal(token, await TokenAsync(again));
-        await using DpwaProcess third = Start("third", "--verbose", "--join", token);
+        await using DpwaProcess third = Start("third", "--join", token);
         Assert.Contains("runs w3", await third.Output.FirstAsync(line => line.Contains("This machine runs")));
     }
 

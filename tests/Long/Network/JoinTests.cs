@@ -134,9 +134,7 @@ public class JoinTests
     private static async Task<DpwaProcess[]> JoinAsync(Users users, DpwaProcess first, string line)
     {
         DpwaProcess second = users.Type("w2", line);
-
-        // Once it has its rank, it either waits for the third machine or starts its worker, and says so.
-        await SeeAsync(second, " | ");
+        await SeeAsync(second, "This machine runs w2");
         DpwaProcess[] runs = [first, second, users.Type("w3", line)];
         await Task.WhenAll(runs.Select((run, i) => SeeAsync(run, $"has share {i + 1} of 3")));
         await Task.WhenAll(runs.Select(run => SeeAsync(run, "knows all")));

@@ -32,8 +32,8 @@ class _Log(logging.LoggerAdapter):
         with _without_bars():
             if _uses_handlers(logger):
                 logger.handle(record)
-            else:
-                _print(record)
+            elif logger.filter(record):
+                print_message(level, logging.Formatter().format(record))
 
 
 LOGGER = _Log(logging.getLogger("dpwa"), {})
@@ -62,17 +62,18 @@ def _threshold(logger: logging.Logger) -> int:
     return max(level, logging.root.manager.disable + 1)
 
 
-def _print(record: logging.LogRecord) -> None:
+def print_message(level: int, text: str) -> None:
+    """Writes a message to standard error, whatever the script's logging is."""
     # Progress displays and trackers replace sys.stderr, and may wrap or redirect its lines.
     stream = sys.__stderr__ if _has_launcher() else sys.stderr
     if stream is None:
         return
-    label = LABELS.get(record.levelno, "error: ")
-    later_label = label if record.levelno == logging.DEBUG else ""
-    text = logging.Formatter().format(record).replace("\n", f"\ndpwa: {later_label}")
+    label = LABELS.get(level, "error: ")
+    later_label = label if level == logging.DEBUG else ""
+    text = text.replace("\n", f"\ndpwa: {later_label}")
 
-    # A closed terminal must not end the training.
-    with contextlib.suppress(OSError, ValueError):
+    # Neither a closed terminal nor a signal handler's reentrant write may end the training.
+    with contextlib.suppress(OSError, ValueError, RuntimeError):
         stream.write(f"dpwa: {label}{text}\n")
         stream.flush()
 

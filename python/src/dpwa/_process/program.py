@@ -10,6 +10,7 @@ import atexit
 import builtins
 import ctypes
 import functools
+import logging
 import multiprocessing
 import multiprocessing.util
 import os
@@ -19,7 +20,7 @@ from types import TracebackType
 from typing import Callable, NoReturn
 
 from .._native import engine
-from .._native.log import LOGGER
+from .._native.log import LOGGER, print_message
 
 # The ID of the process that has begun as a program. A forked child inherits it.
 _process: int | None = None
@@ -115,8 +116,8 @@ def _report_mistakes_plainly() -> None:
         if not isinstance(error, engine.ConfigurationError):
             print_exception(kind, error, frames)
             return
-        LOGGER.debug("%s", "".join(traceback.format_tb(frames)).rstrip())
-        LOGGER.error("%s", error)
+        print_message(logging.DEBUG, "".join(traceback.format_tb(frames)).rstrip())
+        print_message(logging.ERROR, str(error))
 
     sys.excepthook = report
 

@@ -43,7 +43,11 @@ internal sealed record WorkerOutput(string Worker, string Text, bool IsError) : 
 internal sealed record WorkerBars(string Worker, IReadOnlyList<string> Bars, bool IsError) : LaunchEvent;
 
 /// <summary>The progress of all workers together; null while none of them reports one.</summary>
-internal sealed record RunProgressed(RunProgress? Progress) : LaunchEvent;
+internal sealed record RunProgressed(RunProgress? Progress) : LaunchEvent
+{
+    /// <summary>Whether a worker of this machine has taken a step, with or without a plan.</summary>
+    public bool HasStepped { get; init; }
+}
 
 /// <param name="ExitCode">The exit code; 128 + n if signal n ended the process.</param>
 internal sealed record WorkerExited(string Worker, int ExitCode, WorkerOutcome Outcome) : LaunchEvent;

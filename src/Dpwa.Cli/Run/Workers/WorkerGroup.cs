@@ -72,7 +72,7 @@ internal sealed class WorkerGroup : IDisposable
     /// <summary>The folder in which the workers report; null if they print their summaries themselves, and are not checked.</summary>
     public StateStore? Reports { get; init; }
 
-    /// <summary>The file or folder with the workers' output, for their first message; null if it is not kept.</summary>
+    /// <summary>The folder with the workers' output, for their first message; null if it is not kept.</summary>
     public string? Logs { get; init; }
 
     /// <summary>The folder with each worker's <see cref="CommandHistory"/>; null if every program counts its trainings from 1.</summary>

@@ -14,8 +14,8 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
     /// <summary>The number of consecutive steps in which the link must look fast. A program's first steps are unusually long.</summary>
     private const int MinSteps = 30;
 
-    /// <summary>From this transfer time on, in steps, the gain from other workers is about 40 % lower; see will-it-pay-off.md.</summary>
-    private const double SlowTransferSteps = 500;
+    /// <summary>From this transfer time on, in steps, other workers add little; see will-it-pay-off.md.</summary>
+    private const double SlowTransferSteps = 1000;
 
     /// <summary>The time for which the link must look slow. Its estimate starts low, and falls during a short congestion.</summary>
     private static readonly TimeSpan MinSlowTime = TimeSpan.FromSeconds(20);
@@ -27,11 +27,11 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
     /// <summary>Looks at the links after a step. Only the training thread calls it.</summary>
     public void Stepped(INeighbors neighbors)
     {
-        if (_hasAdvised)
-            return;
         double bytesPerSecond = Math.Min(neighbors.BottleneckRate(), context.Options.MaxUploadBytesPerSecond ?? double.MaxValue);
-        WarnIfSlow(bytesPerSecond);
-        AdviseIfFast(bytesPerSecond);
+        if (!policies.HasSlowLink)
+            WarnIfSlow(bytesPerSecond);
+        if (!_hasAdvised)
+            AdviseIfFast(bytesPerSecond);
     }
 
     private void WarnIfSlow(double bytesPerSecond)
@@ -44,7 +44,7 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
         if (_slowSince is not { } since || context.Now - since < MinSlowTime)
             return;
 
-        _hasAdvised = true;
+        policies.HasSlowLink = true;
         context.Log.LinkIsSlow(100 * Math.Round(transferSteps / 100));
     }
 

@@ -80,6 +80,9 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>Messages for the user about what was decided.</summary>
     public List<MessageLine> Notes { get; } = [];
 
+    /// <summary>The sentence that names this machine's workers.</summary>
+    public string Share { get; private set; } = "";
+
     /// <inheritdoc cref="LeaseKeeper.Lost"/>
     public Task<RankLease> Lost => _leaseKeeper.Lost;
 
@@ -281,10 +284,7 @@ internal sealed class JoinedRun : IAsyncDisposable
 
         string workers = _request.Token.Workers > 1 ? "workers" : "worker";
         string share = $"{string.Join(", ", Names)} ({count} of {_request.Token.Workers} {workers})";
-        if (isRejoining)
-            Notes.Add(MessageLine.Information($"This machine rejoins as {share}."));
-        else
-            Notes.Add(MessageLine.Debug($"This machine runs {share}."));
+        Share = isRejoining ? $"This machine rejoins as {share}." : $"This machine runs {share}.";
     }
 
     private void Remember(IEnumerable<PeerStatus> peers)

@@ -15,7 +15,7 @@ from ..._frameworks import require_members
 from ..._native import received
 from ..._native.log import LOGGER
 from ..._patches.members import replaced
-from ..._process import nesting
+from ..._process import identity, nesting
 from ..._training.resumption import KEY
 from ...data import Feed, steps_per_epoch
 from .. import standby
@@ -50,7 +50,8 @@ class YoloWorker:
         self._session = Session()
         self._session.is_unchanged_program = True
         self._callbacks = Callbacks(trainer, self._session.is_main)
-        console.set_role(self._session.is_main)
+        # Each machine shows once how it prepares the training.
+        console.set_role(self._session.is_main or identity.is_first_on_machine())
         self._results = Results()
         #: Undoes the patches that last as long as a training.
         self._patches = contextlib.ExitStack()
