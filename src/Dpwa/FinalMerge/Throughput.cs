@@ -65,7 +65,7 @@ internal sealed record Throughput(double Ratio, WorkerEntry Fastest, MainLoss Lo
         private long UsefulWork => samplesRead > 0 ? Math.Min(samplesRead, AllWork) : AllWork;
 
         public bool HasSpeed(WorkerEntry worker) =>
-            worker.Steps >= MinSteps && WorkOf(worker) > 0 && worker.Time.Computation > TimeSpan.Zero;
+            worker.Time.Steps >= MinSteps && WorkOf(worker) > 0 && worker.Time.Computation > TimeSpan.Zero;
 
         public double SecondsAlone(WorkerEntry worker) => UsefulWork * SecondsPerSample(worker) + worker.Time.Pauses.TotalSeconds;
 
@@ -101,8 +101,7 @@ internal sealed record Throughput(double Ratio, WorkerEntry Fastest, MainLoss Lo
 
         private double SecondsPerSample(WorkerEntry worker)
         {
-            // The first step counts as a pause.
-            double secondsPerStep = Computing(worker) / (worker.Steps - 1);
+            double secondsPerStep = Computing(worker) / worker.Time.Steps;
             return secondsPerStep * worker.Steps / WorkOf(worker);
         }
 

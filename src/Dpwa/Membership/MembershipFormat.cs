@@ -134,6 +134,7 @@ internal static class MembershipFormat
         fields.TrainingMs = Milliseconds(entry.Time.Total);
         fields.ExchangeMs = Milliseconds(entry.Time.Exchanges);
         fields.PauseMs = Milliseconds(entry.Time.Pauses);
+        fields.TimedSteps = Math.Min(entry.Time.Steps, MaxCount);
         if (entry.FirstStepAge is { } age)
             fields.FirstStepMs = Milliseconds(age);
         if (entry.Processors != default)
@@ -168,7 +169,7 @@ internal static class MembershipFormat
             IsStalled = fields.IsStalled,
             HoldsModel = fields.HoldsModel,
             Host = Untrusted.Text(fields.Host),
-            Time = new TimeSpent(Duration(fields.TrainingMs), Duration(fields.ExchangeMs), Duration(fields.PauseMs)),
+            Time = new TimeSpent(Duration(fields.TrainingMs), Duration(fields.ExchangeMs), Duration(fields.PauseMs), Count(fields.TimedSteps)),
             FirstStepAge = fields.HasFirstStepMs ? Duration(fields.FirstStepMs) : null,
             Processors = From(fields.Processors),
             BytesSent = Count(fields.BytesSent),

@@ -41,15 +41,15 @@ internal sealed class LoopTimer(TimeSpan began)
         Steps++;
         _stepBegan = now;
         _exchanges = TimeSpan.Zero;
-        return new TimeSpent(total, exchanges, PauseIn(total - exchanges));
+
+        // The first step often compiles kernels and fills caches, and there is no usual step to compare it with.
+        if (Steps == 1)
+            return new TimeSpent(total, exchanges, Pauses: total - exchanges, Steps: 0);
+        return new TimeSpent(total, exchanges, PauseIn(total - exchanges), Steps: 1);
     }
 
     private TimeSpan PauseIn(TimeSpan step)
     {
-        // The first step often compiles kernels and fills caches, and there is no usual step to compare it with.
-        if (Steps == 1)
-            return step;
-
         bool isUnusual = _usualStep > TimeSpan.Zero && step > PauseFactor * _usualStep;
         bool isLong = isUnusual && step > MinPause;
         bool isRare = Steps - _lastLongStep >= MinStepsBetweenPauses;

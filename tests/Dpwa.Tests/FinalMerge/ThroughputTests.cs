@@ -16,7 +16,7 @@ public sealed class ThroughputTests
         Host = "pc",
         Steps = 1000,
         Samples = 8000,
-        Time = new TimeSpent(Seconds(100)),
+        Time = new TimeSpent(Seconds(100), Steps: 1000),
         FirstStepAge = Startup,
     };
 
@@ -25,7 +25,7 @@ public sealed class ThroughputTests
         Host = "pc",
         Steps = 1000,
         Samples = 8000,
-        Time = new TimeSpent(Seconds(100)),
+        Time = new TimeSpent(Seconds(100), Steps: 1000),
         FirstStepAge = Startup,
     };
 
@@ -58,13 +58,23 @@ public sealed class ThroughputTests
     }
 
     [Fact]
-    public void A_slow_worker_is_named() =>
-        AssertCause("1.1", "w2 was 10.1 times slower", Summary(First, Second with { Steps = 100, Samples = 800 }));
+    public void A_slow_worker_is_named()
+    {
+        WorkerEntry slow = Second with { Steps = 100, Samples = 800, Time = new(Seconds(100), Steps: 100) };
+        AssertCause("1.1", "w2 was 10.0 times slower", Summary(First, slow));
+    }
+
+    [Fact]
+    public void A_lost_worker_is_no_faster_for_the_steps_after_its_last_heartbeat()
+    {
+        WorkerEntry lost = Second with { Steps = 100, Samples = 800, Time = new(Seconds(5), Steps: 50), Status = MemberStatus.Exited };
+        AssertCause("1.1", "w2 was absent", Summary(First, lost));
+    }
 
     [Fact]
     public void The_time_in_exchanges_is_blamed_on_the_link_and_does_not_flatter_the_ratio()
     {
-        var time = new TimeSpent(Seconds(100), Exchanges: Seconds(60));
+        var time = new TimeSpent(Seconds(100), Exchanges: Seconds(60), Steps: 1000);
         AssertCause("0.8", "w1 spent 60 % of the time in exch", Summary(First with { Time = time }, Second with { Time = time }));
     }
 
@@ -77,14 +87,14 @@ public sealed class ThroughputTests
     [Fact]
     public void A_late_worker_is_named()
     {
-        WorkerEntry late = Second with { Steps = 100, Samples = 800, Time = new(Seconds(10)), FirstStepAge = Startup + Seconds(90) };
-        AssertCause("1.1", "w2 was absent for 90 %", Summary(First, late));
+        WorkerEntry late = Second with { Steps = 100, Samples = 800, Time = new(Seconds(10), Steps: 100) };
+        AssertCause("1.1", "w2 was absent for 90 %", Summary(First, late with { FirstStepAge = Startup + Seconds(90) }));
     }
 
     [Fact]
     public void Evaluations_that_every_worker_makes_are_no_gain()
     {
-        var time = new TimeSpent(Seconds(100), Pauses: Seconds(90));
+        var time = new TimeSpent(Seconds(100), Pauses: Seconds(90), Steps: 1000);
         AssertCause("1.1", "w1 paused for 90 %", Summary(First with { Time = time }, Second with { Time = time }));
     }
 
@@ -119,7 +129,7 @@ public sealed class ThroughputTests
             spent += timer.EndStep(now);
         }
 
-        Assert.Equal(new TimeSpent(Seconds(56), Exchanges: Seconds(2.5), Pauses: Seconds(29.5 + 20)), spent);
+        Assert.Equal(new TimeSpent(Seconds(56), Exchanges: Seconds(2.5), Pauses: Seconds(29.5 + 20), Steps: 4), spent);
     }
 
     [Fact]

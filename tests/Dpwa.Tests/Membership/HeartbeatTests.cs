@@ -118,7 +118,7 @@ public class HeartbeatTests
         entry = entry with { Heartbeat = 1L << 53, Steps = 1L << 53, Samples = 1L << 53, OwnSamples = 1L << 53 };
         entry = entry with { BytesSent = 1L << 53, Data = new(uint.MaxValue, uint.MaxValue, new(uint.MaxValue, 1), new(uint.MaxValue, 1)) };
         entry = entry with { Host = new('h', MembershipFormat.MaxHost), Resets = int.MaxValue, FirstStepAge = TimeSpan.MaxValue };
-        entry = entry with { Time = new(TimeSpan.MaxValue, TimeSpan.MaxValue, TimeSpan.MaxValue) };
+        entry = entry with { Time = new(TimeSpan.MaxValue, TimeSpan.MaxValue, TimeSpan.MaxValue, long.MaxValue) };
         entry = entry with { Processors = new(uint.MaxValue, uint.MaxValue, uint.MaxValue, Processors.MaxCpus, 100) };
 
         // A field with its default value takes no room, so none may have that.

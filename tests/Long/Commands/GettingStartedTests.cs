@@ -28,7 +28,7 @@ public sealed partial class GettingStartedTests : IDisposable
         (double Accuracy, string Errors)[] workers = await Task.WhenAll(Run("w1"), Run("w2"), Run("w3"));
 
         Assert.All(workers, worker => Assert.InRange(worker.Accuracy, 85, 100));
-        Assert.Contains("w2, with rank 1 and world size 3", workers[1].Errors, StringComparison.Ordinal);
+        Assert.Contains("dpwa: 3 workers share", workers[0].Errors, StringComparison.Ordinal);
     }
 
     private async Task<(double Accuracy, string Errors)> Run(string? name)

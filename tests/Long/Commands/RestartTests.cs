@@ -66,7 +66,7 @@ public sealed class RestartTests : TokenTest
     {
         await using DpwaProcess first = Start("first", "--invite", "--workers", "2", "--address", $"127.0.0.1:{Port}", "--wait", "0");
         string token = await TokenAsync(first);
-        await using DpwaProcess old = StartOn("old", "run", "--logs", "old", "--join", token, "--", "sleep", "600");
+        await using DpwaProcess old = StartOn("old", "run", "--logs", "old", "--verbose", "--join", token, "--", "sleep", "600");
         await old.Output.FirstAsync(line => line.Contains("w2 started"));
         await old.SignalAsync("STOP");
 
