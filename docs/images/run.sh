@@ -16,7 +16,7 @@ command="dpwa run --workers 2 trainer.py"
 
 # The variable hides the bars that transformers shows for each file that it writes.
 export LANG=C.UTF-8 HF_HUB_DISABLE_PROGRESS_BARS=1
-"${terminal[@]}" new-session -d -x 140 -y 30 -c "$work" "echo '\$ $command'; $command; touch ended; sleep 60"
+"${terminal[@]}" new-session -d -x 100 -y 30 -c "$work" "echo '\$ $command'; $command; touch ended; sleep 60"
 until [ -e "$work/ended" ]; do sleep 0.5; done
 "${terminal[@]}" capture-pane -e -p > "$work/screen"
 python docs/images/terminal.py "$work/screen" docs/images/run.svg "An unchanged Trainer on two workers, from the command to the saved model"

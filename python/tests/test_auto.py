@@ -114,7 +114,7 @@ class Unchanged(InFolder):
             run.stdout,
         )
         self.assertRegex(
-            run.stdout, "w2 .*This worker cannot join the run: w1 .*1 epoch.* 2 epochs"
+            run.stdout, "w2 cannot join the run: w1 .*1 epoch.* 2 epochs"
         )
         self.assertNotIn("Traceback", run.stdout)
 

@@ -188,7 +188,7 @@ class Loop(FrameworkCases, unittest.TestCase):
         first, second = (
             json.loads((home / f"report{node}.json").read_text()) for node, home in enumerate(homes)
         )
-        self.assertIn("method sparse", output)
+        self.assertIn("Method sparse", output)
         self.assertEqual(first["model"], second["model"], output)
 
     @markers.slow

@@ -233,6 +233,7 @@ def with_busy_first_rank(me, has_tracker):
 
     opened = []
     logging.getLogger("dpwa").addHandler(logging.StreamHandler())
+    logging.getLogger("dpwa").setLevel(logging.DEBUG)
     trainer_callbacks = [callback(on_step_end=stepped)]
     if has_tracker:
         trainer_callbacks.append(

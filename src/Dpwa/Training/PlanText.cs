@@ -14,31 +14,28 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
 
     private bool HasOwnData => plan.Request!.Data == DataKind.Own;
 
-    private double Split => plan.Request is null ? scaling.WorldSize : plan.Split;
+    private bool HasPlan => plan.Request is not null;
 
     /// <summary>With a token, the world size is only an upper limit.</summary>
-    private string UpTo => context.Options.HasToken ? "up to " : "";
+    private bool HasToken => context.Options.HasToken;
+
+    private double Split => HasPlan ? plan.Split : scaling.WorldSize;
 
     /// <summary>Logs the first two lines of a run: its length, as far as it is known, and what becomes of its recipe.</summary>
     /// <param name="method">The name of the averaging method.</param>
     /// <param name="arrived">The number of workers that have joined so far, including this one.</param>
     public void LogPlan(string method, int arrived)
     {
-        if (plan.Request is not null)
+        if (HasPlan)
             plan.ReadLedger();
-        string workers = context.Options.HasToken ? $"Up to {scaling.WorldSize} workers" : $"{scaling.WorldSize} workers";
-        string logs = StandardError.LauncherLogs is { } path ? $" Logs: {path}" : "";
-
-        // With a token, the first line has named this machine's workers as soon as they had their ranks.
-        LogLevel level = context.Options.HasToken ? LogLevel.Debug : LogLevel.Information;
-        context.Log.Plan(level, $"{workers} {DescribeWork()}{DescribeSamples()}.{logs}");
+        LogLength();
         context.Log.Plan(LogLevel.Information, $"Method {method}{DescribeChanges()}");
         if (scaling.FinalFactor is null)
             return;
 
         scaling.LogDetails(Split);
-        if (plan.Request is not null)
-            WarnIfShort(context.Options.HasToken ? arrived : scaling.WorldSize);
+        if (HasPlan)
+            WarnIfShort(HasToken ? arrived : scaling.WorldSize);
     }
 
     /// <summary>Returns what has become of the recipe, for the summary; null if Dpwa has not changed it.</summary>
@@ -60,38 +57,59 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
         return string.Join("; ", parts);
     }
 
-    /// <summary>Returns the length in the program's own unit, such as <c>share 800 steps</c>.</summary>
+    private void LogLength()
+    {
+        string line = $"{scaling.WorldSize} workers {DescribeWork()}.";
+        if (HasToken)
+        {
+            // The first line has named this machine's workers as soon as they had their ranks.
+            context.Log.Plan(LogLevel.Debug, $"Up to {line}");
+            return;
+        }
+
+        if (StandardError.LauncherLogs is { } folder)
+            line += $" Logs: {folder}";
+        context.Log.Plan(LogLevel.Information, line);
+    }
+
+    /// <summary>Returns the length in the program's own unit, such as <c>share 800 steps (6,400 samples)</c>.</summary>
     private string DescribeWork()
     {
         if (plan.Request is not { } request)
             return "train one model";
 
-        string length = Count(request.Length, request.Unit == LengthUnit.Epochs ? "epoch" : "step");
+        bool countsSteps = request.Unit == LengthUnit.Steps;
+        string length = Count(request.Length, countsSteps ? "step" : "epoch");
         if (HasOwnData)
             return $"train on their own data for {length}";
-        bool isPerWorker = request is { Unit: LengthUnit.Steps, WorkersPerStep: null };
-        return isPerWorker ? $"take {length} each" : $"share {length}";
-    }
 
-    private string DescribeSamples()
-    {
-        bool isKnown = plan.Request is not null && !HasOwnData && plan.Unit != "steps" && !plan.HasNoLength;
-        return isKnown ? Invariant($" ({plan.Ledger.Plan.Total:N0} {plan.Unit})") : "";
+        bool isPerWorker = countsSteps && request.WorkersPerStep is null;
+        string work = isPerWorker ? $"take {length} each" : $"share {length}";
+        if (plan.Unit == "steps" || plan.HasNoLength)
+            return work;
+        return Invariant($"{work} ({plan.Ledger.Plan.Total:N0} {plan.Unit})");
     }
 
     private string DescribeChanges()
     {
         (int own, int recipe) = plan.Request?.Accumulation ?? default;
-        string accumulation = own == recipe ? "" : $", accumulation {own} instead of {recipe}";
+        if (own != recipe)
+            return $", accumulation {own} instead of {recipe}, learning rate {DescribeFactor(hint: "")}";
+
+        // Only now does the line have room for the hint.
+        return $", learning rate {DescribeFactor(hint: " (change with --lr-factor)")}";
+    }
+
+    private string DescribeFactor(string hint)
+    {
         double factor = scaling.FinalFactor is null ? 1 : Math.Round(scaling.PlannedFactor(Split), 2);
         if (factor == 1)
-            return $"{accumulation}, learning rate unchanged";
-        if (context.Options.LearningRateFactor is not null)
-            return Invariant($"{accumulation}, learning rate × {factor:0.##} as you have set");
+            return "unchanged";
 
-        // The line has no room for both the accumulation and the hint.
-        string hint = own == recipe ? " (change with --lr-factor)" : "";
-        return Invariant($"{accumulation}, learning rate {UpTo}× {factor:0.##}{hint}");
+        string times = Invariant($"× {factor:0.##}");
+        if (context.Options.LearningRateFactor is not null)
+            return $"{times} as you have set";
+        return HasToken ? $"up to {times}{hint}" : $"{times}{hint}";
     }
 
     private void WarnIfShort(int workers)
