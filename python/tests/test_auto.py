@@ -113,9 +113,7 @@ class Unchanged(InFolder):
             (run.returncode, [file.name for file in self.folder.glob("returned-*")]),
             run.stdout,
         )
-        self.assertRegex(
-            run.stdout, "w2 cannot join the run: w1 .*1 epoch.* 2 epochs"
-        )
+        self.assertRegex(run.stdout, "w2 cannot join the run: w1 .*1 epoch.* 2 epochs")
         self.assertNotIn("Traceback", run.stdout)
 
     @needs("accelerate")

@@ -64,20 +64,20 @@ internal sealed record Throughput(double Ratio, WorkerEntry Fastest, MainLoss Lo
         /// <summary>After a resume, the plan may include samples whose workers and times are no longer known.</summary>
         private long UsefulWork => samplesRead > 0 ? Math.Min(samplesRead, AllWork) : AllWork;
 
-        public bool HasSpeed(WorkerEntry worker) =>
-            worker.Time.Steps >= MinSteps && WorkOf(worker) > 0 && worker.Time.Computation > TimeSpan.Zero;
+        public bool HasSpeed(WorkerEntry worker) => IsTimed(worker) && worker.Time.Steps >= MinSteps;
 
         public double SecondsAlone(WorkerEntry worker) => UsefulWork * SecondsPerSample(worker) + worker.Time.Pauses.TotalSeconds;
 
         /// <summary>Adds up the seconds that all workers have lost for each reason, and describes the largest sum.</summary>
         public MainLoss LargestLoss(WorkerEntry fastest)
         {
-            double Slowness(WorkerEntry worker) => SecondsPerSample(worker) / SecondsPerSample(fastest);
+            // A straggler may have too few steps to count as the fastest worker, but enough to be named.
+            double Slowness(WorkerEntry worker) => IsTimed(worker) ? SecondsPerSample(worker) / SecondsPerSample(fastest) : 1;
             double Repeated() => (double)(AllWork - UsefulWork) / AllWork;
 
             (Bottleneck Kind, Func<WorkerEntry, double> SecondsOf)[] losses =
             [
-                (Bottleneck.SlowWorker, worker => HasSpeed(worker) ? Computing(worker) * (1 - 1 / Slowness(worker)) : 0),
+                (Bottleneck.SlowWorker, worker => Computing(worker) * (1 - 1 / Slowness(worker))),
                 (Bottleneck.Link, worker => worker.Time.Exchanges.TotalSeconds),
                 (Bottleneck.Repeats, worker => WorkOf(worker) * Repeated() * SecondsPerSample(fastest)),
                 (Bottleneck.End, AtEnd),
@@ -96,6 +96,8 @@ internal sealed record Throughput(double Ratio, WorkerEntry Fastest, MainLoss Lo
         }
 
         private static double Computing(WorkerEntry worker) => worker.Time.Computation.TotalSeconds;
+
+        private bool IsTimed(WorkerEntry worker) => worker.Time.Steps > 0 && WorkOf(worker) > 0 && Computing(worker) > 0;
 
         private long WorkOf(WorkerEntry worker) => samplesRead > 0 ? worker.Samples : worker.Steps;
 

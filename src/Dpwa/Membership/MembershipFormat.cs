@@ -169,7 +169,8 @@ internal static class MembershipFormat
             IsStalled = fields.IsStalled,
             HoldsModel = fields.HoldsModel,
             Host = Untrusted.Text(fields.Host),
-            Time = new TimeSpent(Duration(fields.TrainingMs), Duration(fields.ExchangeMs), Duration(fields.PauseMs), Count(fields.TimedSteps)),
+            Time = new TimeSpent(
+                Duration(fields.TrainingMs), Duration(fields.ExchangeMs), Duration(fields.PauseMs), Count(fields.TimedSteps)),
             FirstStepAge = fields.HasFirstStepMs ? Duration(fields.FirstStepMs) : null,
             Processors = From(fields.Processors),
             BytesSent = Count(fields.BytesSent),

@@ -57,11 +57,13 @@ public sealed class ThroughputTests
         Assert.Equal(expected, LastLines.Of(Summary(First, Second)).Select(line => line.Text));
     }
 
-    [Fact]
-    public void A_slow_worker_is_named()
+    [Theory]
+    [InlineData(100, "1.1", "w2 was 10.0 times slower")]
+    [InlineData(2, "1.0", "w2 was 500.0 times slower")]
+    public void A_slow_worker_is_named(int steps, string ratio, string cause)
     {
-        WorkerEntry slow = Second with { Steps = 100, Samples = 800, Time = new(Seconds(100), Steps: 100) };
-        AssertCause("1.1", "w2 was 10.0 times slower", Summary(First, slow));
+        WorkerEntry slow = Second with { Steps = steps, Samples = 8 * steps, Time = new(Seconds(100), Steps: steps) };
+        AssertCause(ratio, cause, Summary(First, slow));
     }
 
     [Fact]
