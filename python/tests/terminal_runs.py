@@ -248,6 +248,7 @@ class Healthy(Screens):
             return re.search(rf"^{OWN}[━─]+ \d+%", screens[-1], re.MULTILINE)
 
         self.until(shows_progress)
+        self.until(terminal.has_ended)
         self.assertNotIn("%|", screens[-1])
 
 

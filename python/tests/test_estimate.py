@@ -54,18 +54,21 @@ class Estimate(InFolder):
 
 
 class Loops(Estimate):
+    @needs()
     def test_a_loop_gets_the_plan_of_four_machines(self):
         self.assert_estimate(
             [PROGRAM, "join"], method="sparse", trainedWeights=10, lrFactor=2, stepsPerWorker=20
         )
 
     @markers.slow
+    @needs()
     def test_a_short_training_is_ended_before_it_saves(self):
         run = self.trial(PROGRAM, "join", "320")
         self.assertEqual(1, run.returncode)
         self.assertIn("ended its training after 2 steps", run.stderr)
 
     @markers.slow
+    @needs()
     def test_a_program_that_never_joins_is_ended_before_it_saves(self):
         run = self.trial("-c", NEVER_JOINS)
         self.assertEqual(1, run.returncode)
