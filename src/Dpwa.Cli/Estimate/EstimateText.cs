@@ -113,15 +113,8 @@ internal sealed partial class EstimateText(RunEstimate estimate, Ansi ansi)
 
     private static string Wrap(string text, string indent)
     {
-        List<string> lines = [];
-        foreach (string word in LineBreak().Split(text))
-        {
-            bool fits = lines.Count > 0 && lines[^1].Length + 1 + word.Length <= Width;
-            if (fits) lines[^1] += $" {word}";
-            else lines.Add(indent + word);
-        }
-
-        return string.Join('\n', lines);
+        List<string> rows = WordWrap.Fill(LineBreak().Split(text), Width - indent.Length);
+        return string.Join('\n', rows.Select(row => indent + row));
     }
 
     private static string Rounded(double number) => number switch

@@ -60,7 +60,7 @@ internal static class GroupedHelp
 
     private static bool IsShort(string name) => !name.StartsWith("--", StringComparison.Ordinal);
 
-    private static IEnumerable<string> Wrap(string text, int width)
+    private static List<string> Wrap(string text, int width)
     {
         // A default is easier to find if no line break divides it.
         string[] parts = text.Split(" [default: ", 2);
@@ -71,19 +71,6 @@ internal static class GroupedHelp
             words.AddRange(note.Length <= width ? [note] : note.Split(' '));
         }
 
-        string line = words[0];
-        foreach (string word in words.Skip(1))
-        {
-            if (line.Length + 1 + word.Length <= width)
-            {
-                line += $" {word}";
-                continue;
-            }
-
-            yield return line;
-            line = word;
-        }
-
-        yield return line;
+        return WordWrap.Fill(words, width);
     }
 }

@@ -1,6 +1,6 @@
 namespace Dpwa.Cli.Output;
 
-/// <summary>Breaks a message into rows at its spaces, so that each row can have a prefix.</summary>
+/// <summary>Breaks text into rows, so that each row can have a prefix.</summary>
 internal static class WordWrap
 {
     private const string Indent = "  ";
@@ -15,6 +15,20 @@ internal static class WordWrap
         }
 
         yield return text;
+    }
+
+    /// <summary>Returns rows with as many words as fit. A word may contain spaces at which no row should end.</summary>
+    public static List<string> Fill(IEnumerable<string> words, int width)
+    {
+        List<string> rows = [];
+        foreach (string word in words)
+        {
+            bool fits = rows.Count > 0 && rows[^1].Length + 1 + word.Length <= width;
+            if (fits) rows[^1] += $" {word}";
+            else rows.Add(word);
+        }
+
+        return rows;
     }
 
     /// <summary>Returns the last space that leaves a row which fits, or else the end of the first word; null if that is all.</summary>

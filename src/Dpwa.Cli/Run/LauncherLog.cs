@@ -15,7 +15,7 @@ internal sealed class LauncherLog : IAsyncDisposable
     {
         var file = new LogFile(path, appends);
         _lines = new LineQueue<string>(
-            lines => file.Write(string.Concat(lines.Select(line => $"{line}\n"))),
+            file.WriteLines,
             (lines, why) => $"This log is missing {Screen.Plural(lines, "line")} here: {why}.");
     }
 

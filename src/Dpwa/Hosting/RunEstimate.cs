@@ -43,7 +43,7 @@ internal sealed class RunEstimate(TrialReport trial)
         get
         {
             IEnumerable<double> rates = trial.MaxUpload is { } limit ? UsualLinks.Where(rate => rate < limit).Append(limit) : UsualLinks;
-            return [.. rates.Order().Select(On)];
+            return [.. rates.Select(On)];
         }
     }
 

@@ -4,7 +4,7 @@ using Dpwa.Storage;
 
 namespace Dpwa.Hosting;
 
-/// <summary>What the worker of a trial has measured, and what the engine has planned for a run of all workers.</summary>
+/// <summary>The measurements of a trial's worker, and the engine's plan for a run of all workers.</summary>
 internal sealed record TrialReport
 {
     private const string Entry = "report.json";

@@ -54,7 +54,14 @@ internal sealed class TrialSteps
 
     private TimeSpan Median => _durations.Order().ElementAt(_durations.Count / 2);
 
-    private int LongSteps => _durations.Count(step => step > 4 * Median);
+    private int LongSteps
+    {
+        get
+        {
+            TimeSpan longestUsual = 4 * Median;
+            return _durations.Count(step => step > longestUsual);
+        }
+    }
 
     /// <summary>Records the end of a step.</summary>
     /// <param name="now">The time.</param>

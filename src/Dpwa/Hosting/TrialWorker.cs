@@ -81,7 +81,8 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
         int workers = scaling.WorldSize;
 
         bool hasPlan = plan.Ledger.Plan.Exists;
-        ScalingRule rule = scaling.RuleForAll(hasPlan ? plan.Split : workers);
+        double split = hasPlan ? plan.Split : workers;
+        ScalingRule rule = scaling.RuleForAll(split);
         bool isScaled = scaling.FinalFactor is not null;
         (int accumulation, int recipeAccumulation) = plan.Request?.Accumulation ?? default;
         return new TrialReport
@@ -100,7 +101,7 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
             RecipeAccumulation = recipeAccumulation,
             RecipeStepsPerStep = rule.RecipeSteps,
             Optimizer = rule.Kind,
-            LrFactor = isScaled ? options.LearningRateFactor ?? rule.Factor() : 1,
+            LrFactor = isScaled ? scaling.PlannedFactor(split) : 1,
             CautiousLrFactor = isScaled ? rule.FactorForCautiousRate() : 1,
         };
     }

@@ -71,10 +71,10 @@ internal sealed record Wording
 
     public required string CausesOfOtherData { get; init; }
 
-    /// <summary>What follows the message that two data sets differ slightly in size; may be empty.</summary>
+    /// <summary>The advice after the message that two data sets differ slightly in size; may be empty.</summary>
     public required string AdviceOnDataSize { get; init; }
 
-    /// <summary>What follows the message that a model has no parameters; may be empty.</summary>
+    /// <summary>The advice after the message that a model has no parameters; may be empty.</summary>
     public required string AdviceOnEmptyModel { get; init; }
 
     /// <summary>A change of the data that makes no new experiment.</summary>

@@ -19,6 +19,9 @@ internal sealed class LogFile(string path, bool appends) : TextWriter
     /// <summary>Returns the message of an error without the path that .NET adds.</summary>
     public static string Reason(Exception error) => error.Message.Split(" : '")[0].TrimEnd('.');
 
+    /// <summary>Writes several lines at once, each with a line feed.</summary>
+    public void WriteLines(IReadOnlyList<string> lines) => Write(string.Concat(lines.Select(line => $"{line}\n")));
+
     public override void WriteLine(string? value) => Write(value + NewLine);
 
     public override void Write(char value) => Write([value], 0, 1);

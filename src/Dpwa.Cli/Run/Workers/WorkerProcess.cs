@@ -77,7 +77,7 @@ internal sealed class WorkerProcess
         if (spec.LogFile is null) return;
         var file = new LogFile(spec.LogFile, spec.AppendsToLog);
         _log = new(
-            lines => file.Write(string.Concat(lines.Select(line => $"{line}\n"))),
+            file.WriteLines,
             (lines, why) => $"\n[dpwa] This log is missing {Screen.Plural(lines, "line")} here: {why}.");
     }
 
