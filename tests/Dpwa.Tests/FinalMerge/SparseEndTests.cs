@@ -34,7 +34,12 @@ public sealed class SparseEndTests : IDisposable
         Assert.Equal([0], fleet.Workers.Where(worker => worker.Result.HasFinalModel).Select(worker => worker.Index));
         Assert.Equal(4, fleet[0].Result.Summary.Workers.Count(share => share.Contribution == Contribution.Merged));
         Assert.All(fleet.Workers, worker => Assert.Equal(("w1", 0), (worker.Result.Summary.SavedBy, worker.Result.Missing.Count)));
-        Assert.Empty(fleet.Warnings);
+
+        // In so short a run, the residuals of the workers that were not asked are a noticeable part of all updates.
+        if (workers == 4)
+            Assert.Empty(fleet.Warnings);
+        else
+            Assert.Contains("The model lacks about", $"{Assert.Single(fleet.Warnings)}");
     }
 
     /// <summary>Depending on the length of the run, about one of four merges takes two or three times as long as the others.</summary>
