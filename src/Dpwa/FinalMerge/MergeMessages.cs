@@ -14,7 +14,9 @@ namespace Dpwa.FinalMerge;
 /// <param name="Ledger">The steps that it contains.</param>
 /// <param name="HasResidual">Whether the worker has a residual that is not private.</param>
 /// <param name="Size">The squared norm of the model.</param>
-/// <param name="Sketch">Its <see cref="ParameterSketch"/>, folded to a kilobyte. Distances have a standard error of 4.4 %.</param>
+/// <param name="Sketch">
+/// Its <see cref="ParameterSketch"/>, folded to a kilobyte. Distances have a standard error of 4.4 %, or more if all tensors are shorter.
+/// </param>
 internal sealed record ModelProfile(ModelInfo Info, Ledger Ledger, bool HasResidual, double Size, float[] Sketch) : IMessage
 {
     public const int SketchLength = 256;

@@ -1,3 +1,5 @@
+using Dpwa.Policies;
+using Dpwa.Progress;
 using Dpwa.Replication;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
@@ -6,8 +8,9 @@ namespace Dpwa.FinalMerge;
 
 /// <summary>Serves this worker's last model to the saver. It does so until the worker leaves, in case of a successor.</summary>
 /// <param name="replica">The shared state.</param>
+/// <param name="policies">They know whether the last steps have jumped, which the saver takes into account.</param>
 /// <param name="residual">The residual; null if the method has none.</param>
-internal sealed class OwnContribution(Replica replica, Residual? residual)
+internal sealed class OwnContribution(Replica replica, WorkerPolicies policies, Residual? residual)
 {
     private volatile ModelProfile? _profile;
 
@@ -23,8 +26,11 @@ internal sealed class OwnContribution(Replica replica, Residual? residual)
     public void Describe()
     {
         using Snapshot? model = replica.LeaseNewest();
-        if (model is not null && model.Sequence != _profile?.Info.Sequence)
-            _profile = ModelProfile.Of(model, replica.History.InfoOf(model, model.PublishedAt), Residual is { IsPrivate: false });
+        if (model is null || model.Sequence == _profile?.Info.Sequence)
+            return;
+
+        ModelInfo info = replica.History.InfoOf(model, model.PublishedAt) with { HasJumped = policies.HasJumped };
+        _profile = ModelProfile.Of(model, info, Residual is { IsPrivate: false });
     }
 
     /// <summary>Answers a request for the profile or for blocks.</summary>

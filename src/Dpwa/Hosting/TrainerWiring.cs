@@ -66,7 +66,7 @@ internal sealed class TrainerWiring(WorkerParts worker)
         Heartbeats heartbeats = _parts.Heartbeats;
         RunSession session = worker.Sessions.Current;
         var members = new MergeMembers(heartbeats, request);
-        var own = new OwnContribution(_parts.Replica, _model.Method.Residual);
+        var own = new OwnContribution(_parts.Replica, _parts.Policies, _model.Method.Residual);
         var judge = new ProfileJudge(context, members, _parts.Replica, _parts.Comparison, _parts.Decisions);
         var average = new FinalAverage(context, _parts.Transport, heartbeats, members, _parts.Replica, _parts.Transfer, judge, own);
         var download = new FinalDownload(context, _parts.Transport, heartbeats, members, _parts.Transfer, _parts.Comparison);

@@ -157,7 +157,7 @@ internal sealed class OutlierFilter
         if (IsPeerHuge(distance, evidence))
             return CommitOutcome.Rejected;
 
-        if (evidence.IsAgreed || !IsEitherOutlier(distance, evidence.Peer))
+        if (evidence.IsAgreed || !IsEitherOutlier(distance, evidence))
             return CommitOutcome.Applied;
 
         // The models are too far apart to average, so the one that stands for more workers wins.
@@ -231,15 +231,18 @@ internal sealed class OutlierFilter
     }
 
     /// <summary>Returns true if an unusual distance in the final merge is so large that one model must be excluded.</summary>
-    private bool IsEitherOutlier(in ModelDistance distance, ulong peer) => (_standings.Of(peer), _standings.Own) switch
+    private bool IsEitherOutlier(in ModelDistance distance, in OutlierEvidence evidence)
     {
         // The distance has lasted so long that it is the new normal.
-        (PeerStanding.Expired or PeerStanding.Tolerated, _) or (_, OwnStanding.Tolerated) => false,
+        PeerStanding standing = _standings.Of(evidence.Peer);
+        if (standing is PeerStanding.Expired or PeerStanding.Tolerated || _standings.Own == OwnStanding.Tolerated)
+            return false;
 
-        // One of the models was still recovering when the training ended.
-        (PeerStanding.Rejected, _) or (_, OwnStanding.Outlier) => IsNoticeable(distance),
-        _ => IsFar(distance),
-    };
+        // As during the training, the stricter limit applies to a model that is still recovering, or that alone has jumped.
+        bool isRecovering = standing == PeerStanding.Rejected || _standings.Own == OwnStanding.Outlier;
+        bool hasOneJumped = evidence.HasJumped != evidence.PeerHasJumped;
+        return isRecovering || hasOneJumped ? IsNoticeable(distance) : IsFar(distance);
+    }
 
     /// <summary>Breaks a tie in the final merge. Returns true if this worker's model is the one that has diverged.</summary>
     private bool DistrustsOwn(in ModelDistance distance, in OutlierEvidence evidence)

@@ -5,8 +5,8 @@ namespace Dpwa.Tensors;
 
 /// <summary>
 /// A linear projection of a model's parameters to <see cref="Length"/> numbers, the same on every worker:
-/// <c>s_b = Σ σ_i·x_i</c> over the elements i with i mod Length = b, with signs σ_i = ±1 from a fixed seed. This is the
-/// count sketch of Charikar, Chen and Farach-Colton (2002) with the buckets in turn. E‖s‖² = ‖x‖², and because the
+/// <c>s_b = Σ σ_i·x_i</c> over the elements i of each tensor with i mod Length = b, with signs σ_i = ±1 from a fixed seed. This
+/// is the count sketch of Charikar, Chen and Farach-Colton (2002) with the buckets in turn. E‖s‖² = ‖x‖², and because the
 /// signs are independent, Var‖s‖² = 2·Σ_b (Σ_{i∈b} x_i²)² − 2·Σ x_i⁴. If the squares are spread evenly over the
 /// buckets, as with thousands of weights, the standard deviation of ‖s‖² is √(2/Length)·‖x‖², or 4.4 %, and that of ‖s‖
 /// 2.2 %. The projection is linear, so the sketch of a difference or mean of models is that of their sketches.

@@ -67,6 +67,17 @@ public class OutlierFilterTests
         Assert.Equal(CommitOutcome.Rejected, filter.Judge(nearer, Peer));
     }
 
+    [Theory]
+    [InlineData(false, false, nameof(CommitOutcome.Applied))]
+    [InlineData(false, true, nameof(CommitOutcome.Rejected))]
+    [InlineData(true, false, nameof(CommitOutcome.AppliedToOutlier))]
+    [InlineData(true, true, nameof(CommitOutcome.Applied))]
+    public void The_final_merge_excludes_a_model_sooner_if_it_alone_has_jumped(bool ownHasJumped, bool peerHasJumped, string expected)
+    {
+        OutlierEvidence evidence = Peer with { HasJumped = ownHasJumped, PeerHasJumped = peerHasJumped };
+        Assert.Equal(expected, $"{Experienced(Own).JudgeFinal(Between(Own, [1.3, 1, 1]), evidence)}");
+    }
+
     [Fact]
     public void Rounding_errors_do_not_form_a_baseline() => Assert.False(Experienced(Own, usual: 1e-7).CanJudge);
 

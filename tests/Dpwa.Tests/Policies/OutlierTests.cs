@@ -197,6 +197,20 @@ public class OutlierTests
         }
     }
 
+    /// <summary>It moves by less than half the norm, which only counts as far because its profile reports the jump.</summary>
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1)]
+    [InlineData(2)]
+    public void The_final_merge_leaves_out_a_worker_whose_last_step_has_jumped(int bad)
+    {
+        using var training = new Scenario(3);
+        training.Train(150);
+        float[] shrunk = [.. training[bad].Weights.Select(weight => 0.55f * weight)];
+        training.Train(1, worker => worker.Weights = worker.Index == bad ? shrunk : worker.Weights);
+        Assert.All(training.Merge(), merge => Assert.Equal([$"w{bad + 1}"], merge.Missing));
+    }
+
     /// <summary>Whether it leads the merge depends on its id. Its jump is long over, and it has been rejected ever since.</summary>
     [Theory]
     [InlineData(0)]
