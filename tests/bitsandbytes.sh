@@ -17,6 +17,8 @@ with_micromamba() {
   micromamba create -y -q -r "$cache/conda" -p "$folder/conda" -c conda-forge --no-deps "bitsandbytes=$version"
   mv "$folder"/conda/lib/python*/site-packages/bitsandbytes* "$folder"
   rm -rf "$folder/conda"
+  # This build's kernels crash on a processor without AVX-512. If they are missing, the package uses its own ones in PyTorch.
+  grep -qw avx512f /proc/cpuinfo || rm "$folder/bitsandbytes/libbitsandbytes_cpu.so"
 }
 
 with_pip() { "$python" -m pip install --quiet --no-deps --target "$folder" "bitsandbytes==$version"; }

@@ -6,7 +6,6 @@ The arguments are steps of the run. At each, the program waits until the test cr
 ../release-20.
 """
 
-import logging
 import os
 import sys
 import time
@@ -87,7 +86,6 @@ class Probe(TrainerCallback):
 
 
 if __name__ == "__main__":
-    logging.basicConfig(format="%(levelname)s %(name)s: %(message)s")
     set_seed(0)
     trainer = create_trainer(
         load_base("../base"),

@@ -163,7 +163,8 @@ class Scripts(InFolder):
         self.assertEqual(
             (kept, alone[-1]), (min(checkpoints.iterdir()), max(checkpoints.iterdir()))
         )
-        self.assertIn("32,000 of 32,000 read", self.output)
+        self.assertIn("(32,000 samples)", self.output)
+        self.assertIn("; all samples read", self.output)
 
     @needs("lightning")
     def test_the_lightning_example_runs(self):

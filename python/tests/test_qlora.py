@@ -64,8 +64,8 @@ def is_warning(line):
     """
     event = json.loads(line)
     if event["event"] == "output":
-        return "WARNING dpwa" in line or "ERROR dpwa" in line
-    return event["level"] != "information"
+        return event["text"].startswith(("dpwa: warning: ", "dpwa: error: "))
+    return event["level"] in ("warning", "error")
 
 
 @needs_bitsandbytes
@@ -109,7 +109,7 @@ class Qlora(Machines):
         self.release(0, *machines)
         for name, process in machines.items():
             log = self.await_success(name, process)
-            self.assertIn("INFO dpwa", log)
+            self.assertIn('"text":"dpwa: Method sparse', log)
             self.assertEqual([], [line for line in log.splitlines() if is_warning(line)])
         self.assertNotIn(" 0 B forwarded", self.await_line("relay", "disconnected"))
 

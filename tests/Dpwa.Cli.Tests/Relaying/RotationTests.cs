@@ -158,7 +158,7 @@ public sealed class RotationTests : TokenTest
         Assert.Contains("has no run of this name", (await DpwaAsync("pull", token, "--run", "lora", "model.safetensors")).ErrorText);
         await second.Output.FirstAsync(line => line.Contains("Refused the client at 127.0.0.1:"));
 
-        await using DpwaProcess again = StartReader(token);
+        await using DpwaProcess again = StartReader(token, "--verbose");
         await again.Output.FirstAsync(line => line.Contains("| read "));
         Assert.Contains("This starts the run 'lora'", again.OutputText);
         Assert.Contains("This machine runs w1", again.OutputText);

@@ -59,7 +59,7 @@ public sealed class TrainingRunTests : IDisposable
         Assert.All(tasks, task => Assert.True(task.ExitCode == 0, task.OutputText + task.ErrorText));
         Assert.Contains(
             "This worker is rank1, with rank 1 and world size 2 (from mpirun). It finds its peers through the "
-                + "folder", File.ReadAllText(_folder["dpwa-logs/7-1/rank1.log"]), StringComparison.Ordinal);
+                + "folder", File.ReadAllText(_folder["dpwa-logs/7-1/launcher.log"]), StringComparison.Ordinal);
         Assert.All(tasks, task => Assert.DoesNotContain("averaged in 0 steps", task.OutputText, StringComparison.Ordinal));
         Assert.All([0, 1], rank => Assert.True(File.Exists(_folder[$"dpwa-logs/7-{rank}/rank{rank}.log"])));
         foreach (DpwaProcess task in tasks) await task.DisposeAsync();

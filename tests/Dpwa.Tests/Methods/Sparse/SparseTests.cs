@@ -1,4 +1,5 @@
 using System.Numerics.Tensors;
+using Dpwa.Monitoring;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Methods.Sparse;
@@ -89,7 +90,9 @@ public class SparseTests
             using var run = new NoisyQuadratic(4) { Network = NoisyQuadratic.Links(stepsPerModel) };
             run.Train(400);
             ratios.Add(run.WorstLoss / alone);
-            Assert.Empty(run.Warnings);
+
+            // With a model this small, heartbeats and headers take half of the link, and what is left may count as too slow.
+            Assert.Equal(run.Logged(nameof(LogMessages.LinkIsSlow)), run.Warnings);
         }
 
         ratios.Sort();
