@@ -238,10 +238,13 @@ internal sealed class OutlierFilter
         if (standing is PeerStanding.Expired or PeerStanding.Tolerated || _standings.Own == OwnStanding.Tolerated)
             return false;
 
-        // As during the training, the stricter limit applies to a model that is still recovering, or that alone has jumped.
-        bool isRecovering = standing == PeerStanding.Rejected || _standings.Own == OwnStanding.Outlier;
-        bool hasOneJumped = evidence.HasJumped != evidence.PeerHasJumped;
-        return isRecovering || hasOneJumped ? IsNoticeable(distance) : IsFar(distance);
+        // One of the models was still recovering when the training ended.
+        if (standing == PeerStanding.Rejected || _standings.Own == OwnStanding.Outlier)
+            return IsNoticeable(distance);
+
+        // A jump alone may have been harmless, or a rise of the learning rate, so the other workers must also vote against the model.
+        bool hasLoserJumped = evidence is { Majority: < 0, PeerHasJumped: true } or { Majority: > 0, HasJumped: true };
+        return hasLoserJumped ? IsNoticeable(distance) : IsFar(distance);
     }
 
     /// <summary>Breaks a tie in the final merge. Returns true if this worker's model is the one that has diverged.</summary>

@@ -68,13 +68,16 @@ public class OutlierFilterTests
     }
 
     [Theory]
-    [InlineData(false, false, nameof(CommitOutcome.Applied))]
-    [InlineData(false, true, nameof(CommitOutcome.Rejected))]
-    [InlineData(true, false, nameof(CommitOutcome.AppliedToOutlier))]
-    [InlineData(true, true, nameof(CommitOutcome.Applied))]
-    public void The_final_merge_excludes_a_model_sooner_if_it_alone_has_jumped(bool ownHasJumped, bool peerHasJumped, string expected)
+    [InlineData(-1, false, true, nameof(CommitOutcome.Rejected))]
+    [InlineData(1, true, false, nameof(CommitOutcome.AppliedToOutlier))]
+    [InlineData(-1, true, false, nameof(CommitOutcome.Applied))]
+    [InlineData(1, false, true, nameof(CommitOutcome.Applied))]
+    [InlineData(0, true, false, nameof(CommitOutcome.Applied))]
+    [InlineData(0, false, true, nameof(CommitOutcome.Applied))]
+    public void The_final_merge_excludes_a_model_sooner_if_it_has_jumped_and_is_outvoted(
+        int majority, bool ownHasJumped, bool peerHasJumped, string expected)
     {
-        OutlierEvidence evidence = Peer with { HasJumped = ownHasJumped, PeerHasJumped = peerHasJumped };
+        OutlierEvidence evidence = Peer with { Majority = majority, HasJumped = ownHasJumped, PeerHasJumped = peerHasJumped };
         Assert.Equal(expected, $"{Experienced(Own).JudgeFinal(Between(Own, [1.3, 1, 1]), evidence)}");
     }
 

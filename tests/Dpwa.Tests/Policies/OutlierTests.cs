@@ -197,7 +197,7 @@ public class OutlierTests
         }
     }
 
-    /// <summary>It moves by less than half the norm, which only counts as far because its profile reports the jump.</summary>
+    /// <summary>It moves by less than half of either norm, which only makes it an outlier because it reports the jump.</summary>
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
@@ -206,7 +206,7 @@ public class OutlierTests
     {
         using var training = new Scenario(3);
         training.Train(150);
-        float[] shrunk = [.. training[bad].Weights.Select(weight => 0.55f * weight)];
+        float[] shrunk = [.. training[bad].Weights.Select(weight => 0.7f * weight)];
         training.Train(1, worker => worker.Weights = worker.Index == bad ? shrunk : worker.Weights);
         Assert.All(training.Merge(), merge => Assert.Equal([$"w{bad + 1}"], merge.Missing));
     }
