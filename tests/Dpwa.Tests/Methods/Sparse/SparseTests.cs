@@ -82,16 +82,17 @@ public class SparseTests
     [Slow]
     public void Workers_gain_even_if_a_step_has_room_for_only_a_few_values()
     {
-        // A few bytes more or less move a single result between 0.89 and 0.99, so this takes the median over similar links.
+        // This link has 14 kbit/s, which the usual heartbeats alone would fill. A long timeout makes them rare.
+        var options = new DpwaOptions { Method = GossipMethods.Sparse, Timeout = TimeSpan.FromMinutes(1) };
+
+        // A few bytes more or less move a single result, so this takes the median over similar links.
         double alone = NoisyQuadratic.LossAlone(400);
         List<double> ratios = [];
-        for (int stepsPerModel = 502; stepsPerModel <= 522; stepsPerModel += 2)
+        for (int stepsPerModel = 950; stepsPerModel <= 970; stepsPerModel += 2)
         {
-            using var run = new NoisyQuadratic(4) { Network = NoisyQuadratic.Links(stepsPerModel) };
+            using var run = new NoisyQuadratic(4) { Options = options, Network = NoisyQuadratic.Links(stepsPerModel) };
             run.Train(400);
             ratios.Add(run.WorstLoss / alone);
-
-            // With a model this small, heartbeats and headers take half of the link, and what is left may count as too slow.
             Assert.Equal(run.Logged(nameof(LogMessages.LinkIsSlow)), run.Warnings);
         }
 
