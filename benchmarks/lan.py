@@ -22,7 +22,7 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from slow_link.network import Network
+from slow_link.network import Line, Network
 
 MACHINES = 3
 EPOCHS = 12
@@ -49,7 +49,7 @@ def train(row: Row, seed: int, data: Path, checkout: Path) -> tuple[float, float
     ]
     rate = MODEL_BYTES / (STEPS_PER_MODEL * STEP_MILLISECONDS / 1000)
     with contextlib.ExitStack() as stack:
-        network = Network(stack, [False] * row.machines, rate, latency=0.0002)
+        network = Network(stack, [Line.symmetric(rate, ping=0.0002)] * row.machines)
         config = f"method: {row.method}\nworkers:\n"
         for number, machine in enumerate(network.machines, 1):
             config += f"- {{name: w{number}, host: {machine.address}, port: 23700}}\n"

@@ -43,7 +43,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import report
-from network import DEVICE, Machine, Network
+from network import DEVICE, Line, Machine, Network
 from settings import (
     BATCH,
     BYTES_PER_SECOND,
@@ -161,7 +161,7 @@ def summarize(folder: Path, network: Network, launched: float) -> Result:
     ended = workers[0]["ended"]
     trained = max(worker["trained"] for worker in workers)
     joined = sum(worker["first_step"] for worker in workers) / len(workers)
-    sent = [(when - started, size) for when, size in network.sent]
+    sent = [(when - started, size) for machine in network.machines for when, size in machine.sent]
     return Result(
         start=round(started - launched, 1),
         joined=round(joined - started, 1),
@@ -184,7 +184,8 @@ def measure(run: Run, text: Path) -> Result:
     deadline = time.monotonic() + (2 * run.budget + 20 * CROSSING) * STEP
     print(f"{run.name}: started, with logs in {folder}", file=sys.stderr)
     with contextlib.ExitStack() as stack:
-        network = Network(stack, behind_nat, BYTES_PER_SECOND, LATENCY)
+        lines = [Line.symmetric(BYTES_PER_SECOND, LATENCY, is_hidden) for is_hidden in behind_nat]
+        network = Network(stack, lines)
         launched = time.monotonic()
         processes = launch(stack, run, network, folder, text)
         await_success(processes, deadline, folder)
