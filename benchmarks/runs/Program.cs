@@ -2,7 +2,8 @@
 //
 //   runs record FILE FIRST COUNT [SCENARIO...]    runs COUNT seeds of each scenario, and adds the results that FILE lacks
 //   runs compare BEFORE AFTER                     compares two such files, seed by seed
-//   runs show SCENARIO SEED                       prints the faults, the logs and the summary of one run
+//   runs show SCENARIO SEED [PING]                prints the faults, the logs and the summary of one run; PING is in milliseconds
+//   runs paths BANKING77 [ROWS]                   prints what a classifier learns over long and slow paths, with and without a relay
 //
 // Record one file in a checkout of each version. The comparison exits with 1 if the second has a new failure, or repeats or
 // loses more samples. A change that is not meant to alter the behavior must also report that all weights are identical.
@@ -21,10 +22,18 @@ switch (args)
     case ["compare", string before, string after]:
         return Comparison.Print(Read(before), Read(after)) ? 0 : 1;
     case ["show", string scenario, string seed]:
-        Show(scenario, Number(seed));
+        Show(scenario, Number(seed), ping: null);
+        return 0;
+    case ["show", string scenario, string seed, string milliseconds]:
+        Show(scenario, Number(seed), ping: Number(milliseconds) / 1000.0);
+        return 0;
+    case ["paths", string folder, .. string[] rows]:
+        PathTable.Print(folder, filter: string.Join(' ', rows));
         return 0;
     default:
-        Console.Error.WriteLine("Usage: runs record FILE FIRST COUNT [SCENARIO...] | compare BEFORE AFTER | show SCENARIO SEED");
+        Console.Error.WriteLine(
+            "Usage: runs record FILE FIRST COUNT [SCENARIO...] | compare BEFORE AFTER | show SCENARIO SEED [PING] "
+                + "| paths BANKING77 [ROWS]");
         return 2;
 }
 
@@ -32,11 +41,11 @@ static int Number(string text) => int.Parse(text, CultureInfo.InvariantCulture);
 
 static SeedResult[] Read(string file) => [.. File.ReadLines(file).Select(line => JsonSerializer.Deserialize<SeedResult>(line)!)];
 
-static void Show(string scenario, int seed)
+static void Show(string scenario, int seed, double? ping)
 {
-    using var run = new SimulatedRun(RunScenario.All[scenario], seed);
+    using var run = new SimulatedRun(RunScenario.All[scenario], seed, ping);
     run.Run();
-    Console.WriteLine($"{run.Method}: {string.Join("; ", run.History)}");
+    Console.WriteLine($"{run.Method} at {1000 * run.Ping:0} ms: {string.Join("; ", run.History)}");
     foreach (SimulatedWorker worker in run.Workers)
     {
         Console.WriteLine($"\n{worker.Name}, from {worker.StartedAt.TotalSeconds:0.#} s: {worker.StepTimes.Count} steps of {worker.Batch}");

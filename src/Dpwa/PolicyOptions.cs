@@ -43,6 +43,12 @@ public sealed record PolicyOptions
     public bool RepeatLostSamples { get; init; } = true;
 
     /// <summary>
+    /// Whether the saver keeps its own model in the final merge if it has missed at most 15 % of the updates, and did so long before
+    /// the end (<c>keep_old_gaps</c>). Otherwise, it first downloads the model of a peer that has them.
+    /// </summary>
+    public bool KeepOldGaps { get; init; } = true;
+
+    /// <summary>
     /// Whether a run refuses a worker with other settings (<c>experiment_check</c>). With a token, that includes other frozen
     /// weights, and other data after the run has ended or was stopped by its user. If it is off, that worker only warns.
     /// It also refuses a job without a checkpoint of a run that a time limit has stopped.

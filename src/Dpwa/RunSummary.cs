@@ -155,6 +155,9 @@ public sealed record RunSummary
     /// <summary>The time that the saver has taken to compute the final model after all workers had finished training.</summary>
     public TimeSpan MergeTime { get; init; }
 
+    /// <summary>The time after the <see cref="Duration"/> for which the saver has waited until the relay had the model.</summary>
+    internal TimeSpan UploadTime { get; init; }
+
     /// <summary>
     /// The time from the start of the first worker to the final model. Under <c>dpwa run</c>, it includes the start of the program. After
     /// a resume, it includes the time up to the checkpoint.

@@ -5,8 +5,7 @@ namespace Dpwa.TestWorker;
 /// <summary>
 /// A worker that finds its place as a user's program does. Like <see cref="Specialist"/>, it can learn most parameters only from its peers.
 /// Its noise keeps the models apart until the final merge. Its own parameter settles within a second, often before the workers
-/// are connected, so no later update of sparse gossip can make up for one that was dropped. That holds only for two workers, because a
-/// copy may drop the first updates of a third one (see "Steps before the first connection" in docs/concepts/outages.md).
+/// are connected, so no later update of sparse gossip can make up for one that was dropped.
 /// </summary>
 internal static class Member
 {
@@ -20,13 +19,11 @@ internal static class Member
         (int own, float[] x, bool knowsAll) = (worker.Shard.Rank, new float[worker.Shard.WorldSize + 1], false);
         LineLogs.Say($"has share {own + 1} of {worker.Shard.WorldSize}");
         var random = new Random(own);
-        float swing = worker.Shard.WorldSize > 2 ? 0.04f : 0;
-        int step = 0, averages = 0;
+        int averages = 0;
         while (!File.Exists(endFile) && !StopSignal.Token.IsCancellationRequested)
         {
             worker.UpdateSend(x, 1);
-            float target = 1 + swing * MathF.Sin(step++ / 20f);
-            x[own] += 0.1f * (target - x[own]);
+            x[own] += 0.1f * (1 - x[own]);
             x[^1] += 0.1f * (random.NextSingle() - 0.5f);
             Thread.Sleep(Pause);
             if (worker.UpdateWait(x, 1) is { Outcome: UpdateOutcome.Averaged, Factor: < 1 } && ++averages == 10)

@@ -77,6 +77,7 @@ internal static class Settings
                 Switch("nan_recovery", o => o.NanRecovery, (o, v) => o with { NanRecovery = v }),
                 Switch("stall_detection", o => o.StallDetection, (o, v) => o with { StallDetection = v }),
                 Switch("repeat_lost_samples", o => o.RepeatLostSamples, (o, v) => o with { RepeatLostSamples = v }),
+                Switch("keep_old_gaps", o => o.KeepOldGaps, (o, v) => o with { KeepOldGaps = v }),
                 Switch("experiment_check", o => o.ExperimentCheck, (o, v) => o with { ExperimentCheck = v }),
                 Switch("async_staging", o => o.AsyncStaging, (o, v) => o with { AsyncStaging = v }),
                 Switch("parallel_visits", o => o.ParallelVisits, (o, v) => o with { ParallelVisits = v })),

@@ -231,6 +231,12 @@ internal sealed class FinalAverage(
                 ledger.Join(peer.Profile!.Ledger);
         }
 
+        if (own.HasOnlyOldGaps && ledger is { IsAllRead: true, IsFull: false })
+        {
+            context.Log.MergeKeepsOldGaps(100.0 * ledger.Gaps.Length / ledger.SamplesRead);
+            ledger.AbandonGaps();
+        }
+
         return ledger;
     }
 

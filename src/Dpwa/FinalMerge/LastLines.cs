@@ -22,6 +22,11 @@ internal static class LastLines
     private const double MinMissingShare = 0.01;
     private const double MinMissingSteps = 20;
 
+    private static readonly TimeSpan MinShownTime = TimeSpan.FromSeconds(1);
+
+    /// <summary>Even a tiny model takes a few requests to reach the relay.</summary>
+    private static readonly TimeSpan MinShownUpload = TimeSpan.FromSeconds(3);
+
     public static IEnumerable<MessageLine> Of(RunSummary run)
     {
         bool isDone = run.Outcome is RunOutcome.Completed or RunOutcome.Finished;
@@ -97,7 +102,9 @@ internal static class LastLines
     private static string Times(RunSummary run)
     {
         string training = $"{Words.Duration(run.Duration - run.StartupTime)} of training";
-        return run.StartupTime < TimeSpan.FromSeconds(1) ? training : $"{training} after {Words.Duration(run.StartupTime)} of start-up";
+        string startup = run.StartupTime < MinShownTime ? "" : $" after {Words.Duration(run.StartupTime)} of start-up";
+        string upload = run.UploadTime < MinShownUpload ? "" : $", and {Words.Duration(run.UploadTime)} of upload";
+        return training + startup + upload;
     }
 
     private static string Cause(MainLoss loss, RunSummary run)

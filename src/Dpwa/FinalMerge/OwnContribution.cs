@@ -12,12 +12,31 @@ namespace Dpwa.FinalMerge;
 /// <param name="residual">The residual; null if the method has none.</param>
 internal sealed class OwnContribution(Replica replica, WorkerPolicies policies, Residual? residual)
 {
+    /// <summary>The largest share of the samples whose updates a saver may have missed without copying a peer's model.</summary>
+    private const double MaxOldGaps = 0.15;
+
     private volatile ModelProfile? _profile;
 
     public Residual? Residual { get; set; } = residual;
 
     /// <summary>The description of the model; null while that still changes.</summary>
     public ModelProfile? Profile => _profile;
+
+    /// <summary>Whether the model has gaps, but only a few old ones, so that a peer's would hardly be better.</summary>
+    /// <remarks>Published values are absolute, so each one also brings the earlier updates of its weight.</remarks>
+    public bool HasOnlyOldGaps
+    {
+        get
+        {
+            if (Residual is not { OldGaps: > 0 } residual || _profile?.Ledger is not { } ledger)
+                return false;
+
+            // With per-worker data sets, no later update stands in for those of another worker.
+            if (ledger.Plan.Terms.Data == DataKind.Own || ledger.Gaps.Length <= ledger.Tolerance)
+                return false;
+            return ledger.Gaps.Length <= residual.OldGaps + ledger.Tolerance && ledger.MissingSamples <= MaxOldGaps * ledger.SamplesRead;
+        }
+    }
 
     /// <summary>Whether the saver has judged the model, so that the final model takes it into account.</summary>
     public bool WasJudged { get; private set; }

@@ -32,8 +32,9 @@ internal sealed class ProfileJudge(
         ModelProfile own = saver.Profile!;
         ModelProfile theirs = peer.Profile!;
         WorkerLog log = context.Log;
-        peer.SendsResidual = ShareAnchor(saver, theirs) && !NeedsWeights(own.Ledger, theirs.Ledger);
-        ExchangeAction action = Reconciler.Decide(own.History, theirs.History with { SendsResidual = peer.SendsResidual }, Situation);
+        peer.SendsResidual = ShareAnchor(saver, theirs) && (saver.HasOnlyOldGaps || !NeedsWeights(own.Ledger, theirs.Ledger));
+        ModelHistory ownHistory = own.History with { HasHarmlessGaps = peer.SendsResidual && saver.HasOnlyOldGaps };
+        ExchangeAction action = Reconciler.Decide(ownHistory, theirs.History with { HasHarmlessGaps = peer.SendsResidual }, Situation);
         OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info) with { Majority = Votes(theirs) - Votes(own) };
         CommitResult result = action == ExchangeAction.KeepOwn ? default : replica.JudgeFinal(own.DistanceTo(theirs), evidence);
         if (!result.IsApplied)

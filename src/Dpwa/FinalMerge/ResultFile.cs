@@ -13,8 +13,8 @@ namespace Dpwa.FinalMerge;
 /// <remarks>
 /// The program first writes its model to the path from <see cref="TemporaryFor"/>. <see cref="Claim"/> then locks the
 /// note, compares the models, and moves the new one into place or beside the old one. The note is named
-/// <c>.NAME.dpwa</c>, and has four numbers: the ID of the run, and the nonce, the progress and the number of workers of
-/// the model.
+/// <c>.NAME.dpwa</c>, and has five numbers: the ID of the run, and the nonce, the progress, the number of workers and the
+/// samples of the model.
 /// </remarks>
 /// <param name="worker">The name of this worker.</param>
 /// <param name="run">The ID of its run.</param>
@@ -48,11 +48,12 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     /// <param name="path">The file or folder of the final model.</param>
     /// <param name="written">The file or folder to move there under the lock.</param>
     /// <param name="id">The model.</param>
-    public string Claim(string path, string written, FinalId id)
+    /// <param name="samples">The samples that it contains; 0 if they are not counted.</param>
+    public string Claim(string path, string written, FinalId id, long samples = 0)
     {
         Flush(written);
         using FileStream? note = TryLock(path);
-        if (MayHoldBetterModel(path, written, note, id))
+        if (MayHoldBetterModel(path, written, note, id, samples))
         {
             string beside = PathBeside(path);
             Move(written, beside);
@@ -61,7 +62,7 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
 
         Move(written, path);
         if (note is not null)
-            Write(note, id);
+            Write(note, id, samples);
         return path;
     }
 
@@ -74,11 +75,16 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
             BestEffort.Delete(note);
     }
 
-    private bool MayHoldBetterModel(string path, string written, FileStream? note, FinalId id)
+    private bool MayHoldBetterModel(string path, string written, FileStream? note, FinalId id, long samples)
     {
         SavedModel? saved = Read(note);
         if (saved?.Run == run)
         {
+            // With per-worker data sets, the progress counts all of them alike, however small they are.
+            bool areUnfinished = saved.IsUnfinished && !id.IsComplete;
+            if (areUnfinished && saved.Samples > 0 && saved.Samples != samples)
+                return saved.Samples > samples;
+
             // In a tie, the file stays, unless the program saves the same final model again.
             ModelProgress inFile = id.Progress with { Amount = saved.Amount, MergedWorkers = saved.Workers };
             return saved.Nonce == id.Nonce ? inFile.IsAheadOf(id.Progress) : !id.Progress.IsAheadOf(inFile);
@@ -196,24 +202,25 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
     {
         using var reader = new StreamReader(note ?? Stream.Null, leaveOpen: true);
         string[] words = reader.ReadToEnd().Split(' ');
-        if (words.Length == 4
+        _ = long.TryParse(words.ElementAtOrDefault(4), out long samples);
+        if (words.Length >= 4
             && uint.TryParse(words[0], out uint savedRun)
             && uint.TryParse(words[1], out uint nonce)
             && double.TryParse(words[2], CultureInfo.InvariantCulture, out double amount)
             && int.TryParse(words[3], out int workers))
-            return new SavedModel(savedRun, nonce, amount, workers);
+            return new SavedModel(savedRun, nonce, amount, workers, samples);
         return null;
     }
 
-    private void Write(FileStream note, FinalId id)
+    private void Write(FileStream note, FinalId id, long samples)
     {
         _notes.Add(note.Name);
         note.SetLength(0);
-        note.Write(Encoding.ASCII.GetBytes(FormattableString.Invariant($"{run} {id.Nonce} {id.Amount} {id.Workers}")));
+        note.Write(Encoding.ASCII.GetBytes(FormattableString.Invariant($"{run} {id.Nonce} {id.Amount} {id.Workers} {samples}")));
     }
 
-    /// <summary>The content of a note: the ID of a run, and the <see cref="FinalId"/> of its model.</summary>
-    private sealed record SavedModel(uint Run, uint Nonce, double Amount, int Workers)
+    /// <summary>The content of a note: the ID of a run, and the <see cref="FinalId"/> and the samples of its model.</summary>
+    private sealed record SavedModel(uint Run, uint Nonce, double Amount, int Workers, long Samples)
     {
         /// <summary>With a plan, the amount is the share of it that the model contains.</summary>
         public bool IsUnfinished => Amount < 1;

@@ -180,7 +180,7 @@ internal sealed class Saving(
         string shown = path;
         if (written is not null)
         {
-            chosen = file.Claim(path, written, end.Result!.Id);
+            chosen = file.Claim(path, written, end.Result!.Id, end.Result.Samples.Read);
             shown = Path.GetFullPath(chosen);
             if (chosen != path)
                 context.Log.SavesBeside(path, chosen);

@@ -37,8 +37,10 @@ internal static class SummaryText
             yield return $"Recipe: {run.Recipe}";
         if (run.Loss is { } loss)
             yield return Invariant($"Training loss: {loss:G4} in the last steps");
-        yield return $"Time: {Words.Duration(run.Duration)}, of which the start-up took {Words.Duration(run.StartupTime)}, "
-            + $"and the final merge took {Words.Duration(run.MergeTime)}";
+        string upload = run.UploadTime > TimeSpan.Zero ? $"the upload to the relay took {Words.Duration(run.UploadTime)}, " : "";
+        yield return $"Time: {Words.Duration(run.Duration + run.UploadTime)}, "
+            + $"of which the start-up took {Words.Duration(run.StartupTime)}, "
+            + $"{upload}and the final merge took {Words.Duration(run.MergeTime)}";
         if (LastLines.Gain(run) is { } gain)
             yield return gain;
         foreach (string warning in LastLines.Warnings(run))

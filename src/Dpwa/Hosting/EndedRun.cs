@@ -189,7 +189,19 @@ internal sealed class EndedRun
         bool isOutOfTime = isLeaving && HasLingeredLong;
         if (Saving.IsNeeded && !isOutOfTime)
             return false;
-        return !Offer.IsAwaited(isOutOfTime);
+        if (Offer.IsAwaited(isOutOfTime))
+            return false;
+        CountUpload();
+        return true;
+    }
+
+    /// <summary>Adds the wait for the relay to the summary, which the launcher prints only after this worker has exited.</summary>
+    private void CountUpload()
+    {
+        if (Result.Summary.UploadTime == Offer.UploadTime)
+            return;
+        Result.Summary = Result.Summary with { UploadTime = Offer.UploadTime };
+        TryTellLauncher();
     }
 
     private Saving NewSaving()

@@ -16,13 +16,14 @@ internal sealed class FinalOffer(
     /// <summary>The time for which the saver waits without progress. A relay may be restarting, or writing a large file.</summary>
     private static readonly TimeSpan MaxStall = TimeSpan.FromMinutes(1);
 
-    /// <summary>The time after which the user is told why the worker has not exited yet.</summary>
+    /// <summary>The time after which the user is told why the worker has not exited yet, if no upload shows that.</summary>
     private static readonly TimeSpan LongUpload = TimeSpan.FromSeconds(15);
 
     private volatile FinalModel? _final;
     private volatile bool _isInterrupted;
     private TimeSpan? _progressedAt;
     private TimeSpan? _awaitedSince;
+    private ProgressPace? _pace;
 
     /// <summary>The description of the result; null if there is none, or it has been withdrawn.</summary>
     public FinalModel? Model => _final;
@@ -44,6 +45,9 @@ internal sealed class FinalOffer(
     /// <summary>The model that the relay has saved; null if no relay keeps the run.</summary>
     public ModelOffer? SavedByRelay => relays?.Saved;
 
+    /// <summary>The time for which the saver has stayed only for the relay.</summary>
+    public TimeSpan UploadTime { get; private set; }
+
     /// <summary>Sets the result of the merge. Unless it is final, other workers may continue from it.</summary>
     public void Set(FinalModel? final, bool isFinal)
     {
@@ -51,6 +55,7 @@ internal sealed class FinalOffer(
         _final = final;
         _progressedAt = null;
         _awaitedSince = null;
+        _pace = null;
         server.Returned = null;
     }
 
@@ -88,13 +93,29 @@ internal sealed class FinalOffer(
         if (_progressedAt is null || server.Pinned.IsDownloading(Relay.Id))
             _progressedAt = context.Now;
         _awaitedSince ??= context.Now;
-        if (context.Now - _awaitedSince > LongUpload)
-            context.Log.Once("uploads")?.StaysForRelay();
+        UploadTime = context.Now - _awaitedSince.Value;
+        ShowProgress();
         bool givesUp = isOutOfTime && relays?.ReachableSince is null;
         if (context.Now < _progressedAt + MaxStall && !givesUp)
             return true;
         context.Log.Once("not kept")?.RelayLacksFinalModel();
         return false;
+    }
+
+    private void ShowProgress()
+    {
+        double bytes = replica.Layout.PayloadLength;
+        double share = server.Pinned.OffsetOf(Relay.Id, Weights) / bytes;
+        if (share == 0)
+        {
+            if (_pace is null && UploadTime > LongUpload)
+                context.Log.Once("uploads")?.StaysForRelay();
+            return;
+        }
+
+        _pace ??= new ProgressPace(context.Now, share);
+        if (_pace.SecondsLeftIfDue(share, context.Now) is { } left)
+            context.Log.UploadsToRelay(Math.Floor(100 * share), bytes / 1e6, left);
     }
 
     private ModelOffer OfferOfMean(FinalModel final, int rank)

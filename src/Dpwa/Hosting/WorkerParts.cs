@@ -124,7 +124,7 @@ internal sealed class WorkerParts
             Entry = Entry,
             Beta1Phase = () => Loop.Scaling.Beta1Phase,
             ExchangeEnded = Waiter.Changed,
-            CreateStreams = owner => new StreamMesh(Endpoint, owner),
+            CreateStreams = CreateStreams,
         };
         var modelParts = new ModelParts(parts, Sessions);
         Model = modelParts;
@@ -146,5 +146,12 @@ internal sealed class WorkerParts
             Endpoint.Connections.AbortBusy();
         Heartbeats.Sender.Wake();
         Waiter.Changed();
+    }
+
+    /// <summary>Only sparse gossip sends nothing but broadcasts, so only it can do without a circuit to each peer behind a relay.</summary>
+    private StreamMesh CreateStreams(StreamOwner owner)
+    {
+        bool usesRelay = Relays is not null && owner.Method == GossipMethods.Sparse;
+        return new StreamMesh(Endpoint, owner, usesRelay ? new RelayedPeers(Endpoint, new RunCheck(Heartbeats)) : null);
     }
 }

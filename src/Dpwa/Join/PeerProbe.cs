@@ -32,6 +32,9 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
     /// <summary>The maximum number of peers that are pinged.</summary>
     private const int MaxPeers = 64;
 
+    /// <summary>The same through a relay, where each ping costs two handshakes, and all workers may start at once.</summary>
+    private const int MaxRelayedPeers = 8;
+
     /// <summary>The number of new connections that stay open. Each one carries heartbeats, which would fill a slow link.</summary>
     private const int KeptConnections = 3;
 
@@ -48,8 +51,8 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
             await context.PauseAsync(RetryDelay).ConfigureAwait(false);
 
         HashSet<ulong> trainers = [.. heartbeats.View.Live.Where(peer => peer.HasStepped).Select(peer => peer.Id)];
-        ulong[] candidates = ChooseCandidates(trainers);
         ulong[] connected = [.. transport.ConnectedPeers];
+        ulong[] candidates = ChooseCandidates(trainers, connected);
         if (timeout <= TimeSpan.Zero)
             return new ProbeResult(Peers: []);
 
@@ -73,13 +76,15 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
         return new ProbeResult(peers, manifest);
     }
 
-    /// <summary>Returns a random sample of the peers, which prefers those whose heartbeats report steps.</summary>
-    private ulong[] ChooseCandidates(HashSet<ulong> trainers)
+    /// <summary>Returns a random sample of the peers, which prefers those that report steps, and those within reach.</summary>
+    private ulong[] ChooseCandidates(HashSet<ulong> trainers, ulong[] connected)
     {
         IEnumerable<ulong> trainersFirst = context.Peers.Ids
             .OrderByDescending(trainers.Contains)
+            .ThenByDescending(id => context.Peers.Relay is not null && connected.Contains(id))
+            .ThenByDescending(id => context.Peers.Find(id) is { HasAddress: true })
             .ThenBy(_ => context.Peers.NextRandom(int.MaxValue));
-        return [.. trainersFirst.Take(MaxPeers)];
+        return [.. trainersFirst.Take(context.Peers.Relay is null ? MaxPeers : MaxRelayedPeers)];
     }
 
     /// <summary>

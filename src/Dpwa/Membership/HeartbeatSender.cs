@@ -44,10 +44,10 @@ internal sealed class HeartbeatSender
 
     private TimeSpan Interval => FailureDetector.IntervalOf(_endpoint.Options);
 
-    /// <summary>Starts the loop, unless the cluster is large.</summary>
+    /// <summary>Starts the loop, unless the cluster is large. A token's world size is only an upper limit, so it does not count.</summary>
     public void StartIfSmall()
     {
-        if (_endpoint.Peers.WorkerCount <= ManyWorkers)
+        if (_endpoint.Peers.WorkerCount <= ManyWorkers || _endpoint.Options.HasToken)
             Start();
     }
 

@@ -38,9 +38,11 @@ internal readonly record struct RunHeader(RunId Run, RunTerms Terms, ulong Finge
     public int Rank { get; init; }
 
     /// <summary>Returns the header of the last message of a call; <c>default</c> if it has no valid one.</summary>
-    public static RunHeader Of(ICall call)
+    public static RunHeader Of(ICall call) => Read(call.Message.Header);
+
+    /// <summary>Reads untrusted bytes. Returns <c>default</c> if they are invalid.</summary>
+    public static RunHeader Read(WireReader reader)
     {
-        WireReader reader = call.Message.Header;
         var header = new RunHeader(
             reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Fixed<MethodVote>(), reader.Fixed<ulong>());
         if (!reader.Rest.IsEmpty)

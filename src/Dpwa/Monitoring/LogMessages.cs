@@ -217,6 +217,23 @@ internal static partial class LogMessages
             + "LoRA.")]
     public static partial void LinkIsSlow(this ILogger logger, double steps);
 
+    [LoggerMessage(
+        296,
+        LogLevel.Warning,
+        "Packet loss slows the link down: it loses {Percent:0.##} % of its packets, and this worker trains about {Steps:N0} steps in the "
+            + "time that it needs to upload its weights once. The workers then learn little from each other. Allow the congestion control "
+            + "BBR on every machine and on the relay (see 'Long and lossy lines' in the guide to networks), or use a cable instead of "
+            + "Wi-Fi.")]
+    public static partial void LinkIsLossy(this ILogger logger, double percent, double steps);
+
+    [LoggerMessage(
+        297,
+        LogLevel.Warning,
+        "The peers are too far away for such short steps: a round trip takes {Milliseconds:N0} ms, or about {Steps:N0} steps, so their "
+            + "updates arrive late. More bandwidth does not help. Use larger batches or gradient accumulation, or a relay that is closer "
+            + "to the workers.")]
+    public static partial void PeersAreFarAway(this ILogger logger, double milliseconds, double steps);
+
     [LoggerMessage(292, LogLevel.Error, "{Why}")]
     public static partial void ProgramFailed(this ILogger logger, string why);
 
@@ -228,6 +245,13 @@ internal static partial class LogMessages
 
     [LoggerMessage(214, LogLevel.Debug, "This worker has missed some updates, so the final merge starts from the model of {Peer}.")]
     public static partial void MergeStartsFromPeer(this ILogger logger, string peer);
+
+    [LoggerMessage(
+        298,
+        LogLevel.Information,
+        "This worker missed {Percent:0.#} % of the updates long ago. Later ones replace most of them, so the final merge does not download "
+            + "a peer's model. To download one, turn off the policy 'keep_old_gaps'.")]
+    public static partial void MergeKeepsOldGaps(this ILogger logger, double percent);
 
     [LoggerMessage(213, LogLevel.Warning, "This worker could not pass all of its last updates on before leaving, because {Reason}.")]
     public static partial void CannotHandOver(this ILogger logger, string reason);
@@ -656,6 +680,12 @@ internal static partial class LogMessages
 
     [LoggerMessage(283, LogLevel.Warning, "No worker could save the final model. Its weights are in {Path}")]
     public static partial void RescuesUnsavedModel(this ILogger logger, string path);
+
+    [LoggerMessage(
+        299,
+        LogLevel.Information,
+        "This worker is uploading the merged model to the relay: {Percent:0}% of {Megabytes:0.#} MB, about {Seconds:0} s left.")]
+    public static partial void UploadsToRelay(this ILogger logger, double percent, double megabytes, double seconds);
 
     [LoggerMessage(186, LogLevel.Information, "This worker stays until the relay has saved the merged model.")]
     public static partial void StaysForRelay(this ILogger logger);

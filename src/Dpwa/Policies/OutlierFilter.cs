@@ -17,6 +17,9 @@ internal readonly record struct OutlierEvidence(ulong Peer, double StepsApart = 
 
     /// <summary>In the final merge, how many more workers the peer's mean includes than this worker's; negative for fewer.</summary>
     public int Majority { get; init; }
+
+    /// <summary>Whether the model that the <see cref="Majority"/> is against has jumped.</summary>
+    public bool HasLoserJumped => this is { Majority: < 0, PeerHasJumped: true } or { Majority: > 0, HasJumped: true };
 }
 
 /// <summary>
@@ -58,6 +61,9 @@ internal sealed class OutlierFilter
     /// <summary>The square of the distance, relative to the norm, from which a peer that is known to diverge is an outlier.</summary>
     private const double NoticeableSquared = 0.1 * 0.1;
 
+    /// <summary>The sum of the distances, relative to the norm, after which averaging may have changed that norm.</summary>
+    private const double MaxDrift = 0.5;
+
     private readonly bool _isOn;
 
     /// <summary>The square of the distance, relative to the norm, above which a model is far.</summary>
@@ -72,6 +78,9 @@ internal sealed class OutlierFilter
 
     /// <summary>The squared norm of this worker's model in normal times.</summary>
     private double _normalSize;
+
+    /// <summary>The sum of the distances that were accepted since then.</summary>
+    private double _drift;
 
     public OutlierFilter(DpwaOptions options, ParameterLayout layout)
     {
@@ -93,10 +102,11 @@ internal sealed class OutlierFilter
     /// </summary>
     public bool TryAccept(double squared, ulong peer, bool hasJumped = false)
     {
-        // Only Judge updates the normal norm. That is due at regular intervals, and after a jump, which may have changed it.
-        bool needsNorm = hasJumped || _usualExchanges % DistanceHistory.Capacity == 0;
-        if (needsNorm || IsBeyond(squared, ManyTimesUsual))
+        // Only Judge updates the normal norm. That is due at regular intervals, and whenever the model may have moved far.
+        bool mayHaveMoved = hasJumped || _drift > MaxDrift * Math.Sqrt(_normalSize);
+        if (mayHaveMoved || _usualExchanges % DistanceHistory.Capacity == 0 || IsBeyond(squared, ManyTimesUsual))
             return false;
+        _drift += Math.Sqrt(squared);
         AcceptUsual(squared, peer);
         return true;
     }
@@ -107,6 +117,7 @@ internal sealed class OutlierFilter
         if (!IsUnusual(distance, evidence))
         {
             _normalSize = distance.OwnSize;
+            _drift = Math.Sqrt(distance.Squared);
             AcceptUsual(distance.Squared, evidence.Peer);
             return CommitOutcome.Applied;
         }
@@ -148,13 +159,14 @@ internal sealed class OutlierFilter
     /// </returns>
     public CommitOutcome JudgeFinal(in ModelDistance distance, in OutlierEvidence evidence)
     {
-        if (!IsUnusual(distance, evidence))
+        // Steps apart excuse a distance, but not that of a model which has jumped away from all others.
+        if (!IsUnusual(distance, evidence.HasLoserJumped ? evidence with { StepsApart = 0 } : evidence))
             return CommitOutcome.Applied;
 
         // The norms are checked first, because a huge model is rejected even if a majority has agreed on it.
         if (evidence.Majority >= 0 && IsOwnHuge(distance))
             return CommitOutcome.AppliedToOutlier;
-        if (IsPeerHuge(distance, evidence))
+        if (IsPeerHuge(distance, evidence) && !HasOwnShrunk(evidence))
             return CommitOutcome.Rejected;
 
         if (evidence.IsAgreed || !IsEitherOutlier(distance, evidence))
@@ -243,9 +255,13 @@ internal sealed class OutlierFilter
             return IsNoticeable(distance);
 
         // A jump alone may have been harmless, or a rise of the learning rate, so the other workers must also vote against the model.
-        bool hasLoserJumped = evidence is { Majority: < 0, PeerHasJumped: true } or { Majority: > 0, HasJumped: true };
-        return hasLoserJumped ? IsNoticeable(distance) : IsFar(distance);
+        return evidence.HasLoserJumped ? IsNoticeable(distance) : IsFar(distance);
     }
+
+    /// <summary>Returns true if the other workers' models only look huge, because this one alone has just jumped to a tiny norm.</summary>
+    private bool HasOwnShrunk(in OutlierEvidence evidence) =>
+        evidence is { Majority: > 0, HasJumped: true, PeerHasJumped: false, IsAgreed: false }
+        && _standings.Of(evidence.Peer) != PeerStanding.Rejected;
 
     /// <summary>Breaks a tie in the final merge. Returns true if this worker's model is the one that has diverged.</summary>
     private bool DistrustsOwn(in ModelDistance distance, in OutlierEvidence evidence)

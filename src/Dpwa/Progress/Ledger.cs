@@ -216,6 +216,14 @@ internal sealed class Ledger
         Repeats.Remove(range);
     }
 
+    /// <summary>Gives up on all gaps, so that nobody reads their samples again.</summary>
+    public void AbandonGaps()
+    {
+        Abandoned += Gaps.Length;
+        Gaps.Clear();
+        Repeats.Clear();
+    }
+
     public void CopyFrom(Ledger other)
     {
         other._steps.CopyTo(Steps);

@@ -57,6 +57,16 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
         }
     }
 
+    /// <summary>Whether every machine that holds a lease has reported that it has started its workers.</summary>
+    public bool HaveAllStarted
+    {
+        get
+        {
+            lock (_lock)
+                return _leases.HaveAllStarted(context.Now);
+        }
+    }
+
     /// <inheritdoc cref="RankLeases.End"/>
     public RankRequest? End
     {

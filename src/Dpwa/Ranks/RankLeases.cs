@@ -20,6 +20,13 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
     private const int TimeShift = 32;
 
     private readonly (ulong Lease, TimeSpan RenewedAt)[] _ranks = new (ulong, TimeSpan)[workers];
+
+    /// <summary>The requests for any rank that were told to wait, in the order of their arrival.</summary>
+    private readonly List<(uint Number, TimeSpan AskedAt)> _waiting = [];
+
+    /// <summary>The ranks whose last renewal came from a machine that had started its workers.</summary>
+    private readonly HashSet<int> _started = [];
+
     private TimeSpan? _lastRequestAt;
 
     /// <summary>The time of the first request.</summary>
@@ -55,11 +62,18 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
             RankAction.Acquire => Acquire(request, now, date, isRunning),
             _ => Renew(request.Rank!.Value, request.Lease, now),
         };
+        if (answer.Verdict == RankVerdict.Granted && request.Action == RankAction.Run)
+            _started.Add(answer.Rank);
+        else if (answer.Verdict == RankVerdict.Granted)
+            _started.Remove(answer.Rank);
         return answer with { HasStarted = HasStarted, Held = [.. Enumerable.Range(0, workers).Select(rank => IsHeld(rank, now))] };
     }
 
     /// <summary>Returns true if a machine holds a lease, and the run has not ended; otherwise, false.</summary>
     public bool IsLive(TimeSpan now) => End is null && Enumerable.Range(0, workers).Any(rank => IsHeld(rank, now));
+
+    /// <summary>Returns true if every machine that holds a lease has started its workers; otherwise, false.</summary>
+    public bool HaveAllStarted(TimeSpan now) => Enumerable.Range(0, workers).All(rank => !IsHeld(rank, now) || _started.Contains(rank));
 
     private bool IsHeld(int rank, TimeSpan now) => _ranks[rank].Lease != NoLease && now < _ranks[rank].RenewedAt + lifetime;
 
@@ -93,15 +107,38 @@ internal sealed class RankLeases(int workers, TimeSpan lifetime, bool isNew)
         int[] free = [.. wanted.Where(rank => !IsHeld(rank, now) && !isRunning(rank))];
         if (free is [])
             return new RankAnswer(RankVerdict.Taken);
-        int chosen = free.MinBy(rank => (_ranks[rank].Lease != NoLease, _ranks[rank].RenewedAt));
+
+        // The lowest rank saves the model, so the machines that wait must not race for it.
+        int place = request.Rank is null ? TakePlaceInLine((uint)request.Lease, now) : 0;
+        if (place >= free.Length)
+            return new RankAnswer(RankVerdict.NotYet);
+        int chosen = free.OrderBy(rank => (_ranks[rank].Lease != NoLease, _ranks[rank].RenewedAt)).ElementAt(place);
         if (MayStillBeRenewed(chosen, now))
             return new RankAnswer(RankVerdict.NotYet);
+        _waiting.RemoveAll(waiting => waiting.Number == (uint)request.Lease);
 
         // The new lease must beat the rank's previous one, even if that was granted by a machine whose clock is ahead.
         ulong previousTime = _ranks[chosen].Lease >> TimeShift;
         ulong time = Math.Max((ulong)date.ToUnixTimeSeconds(), previousTime + 1);
         ulong lease = (time << TimeShift) | (uint)request.Lease;
         return Renew(chosen, lease, now);
+    }
+
+    /// <summary>Returns the number of waiting requests that have arrived before one, and are still being repeated.</summary>
+    private int TakePlaceInLine(uint number, TimeSpan now)
+    {
+        _waiting.RemoveAll(waiting => now >= waiting.AskedAt + lifetime / 2);
+        int place = _waiting.FindIndex(waiting => waiting.Number == number);
+        if (place >= 0)
+        {
+            _waiting[place] = (number, now);
+            return place;
+        }
+
+        if (_waiting.Count == workers)
+            return workers;
+        _waiting.Add((number, now));
+        return _waiting.Count - 1;
     }
 
     /// <summary>Returns true if a rank only looks free, because its holder has not had the time to reach this side.</summary>

@@ -15,6 +15,6 @@ internal readonly record struct ModelHistory(ModelVersion Version, Ledger Ledger
     /// <summary>The steps in the last copy for which its worker has given up a trained model; 0 if it never has.</summary>
     public long StepsOfLastCopy { get; init; }
 
-    /// <summary>Whether the final merge would take only its unsent updates, so that the packets which it has lost do no harm.</summary>
-    public bool SendsResidual { get; init; }
+    /// <summary>Whether its lost packets do the final merge no harm, because that takes only its unsent updates, or they are old.</summary>
+    public bool HasHarmlessGaps { get; init; }
 }

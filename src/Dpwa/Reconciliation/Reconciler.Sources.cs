@@ -19,6 +19,11 @@ internal static partial class Reconciler
     public static bool CopiesRelay(long knownSteps, ModelProgress relay, in Situation at) =>
         at.Options.Bootstrap != BootstrapSource.None && IsFarAhead(relay, ModelProgress.OfSteps(knownSteps), at);
 
+    /// <summary>Returns true if the relay's model follows the training of a live one; otherwise, false.</summary>
+    /// <remarks>The relay gets each packet first. So a model that lags has stopped, and one far ahead is of an earlier run.</remarks>
+    public static bool KeepsStep(Ledger relay, Ledger live, in Situation at) =>
+        !relay.IsAllRead && live.StepsUnknownTo(relay) <= FewSteps && !IsStale(live, relay, at);
+
     /// <summary>Returns true if a worker that joins should copy a peer's model; otherwise, false.</summary>
     /// <param name="own">The worker's model, which has steps if it comes from a checkpoint.</param>
     /// <param name="peer">The peer's model.</param>

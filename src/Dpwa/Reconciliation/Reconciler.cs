@@ -34,6 +34,9 @@ internal static partial class Reconciler
     /// </summary>
     private const double MaxMissedPlan = 0.1;
 
+    /// <summary>The round trips after which a peer's packet shows that it has heard of a step. Packets queue on a full link.</summary>
+    private const int RoundTripsOfLag = 8;
+
     /// <summary>A pause that any process can have on a busy machine. With very short steps, it replaces the normal lag.</summary>
     private static readonly TimeSpan Jitter = TimeSpan.FromMilliseconds(500);
 
@@ -68,11 +71,11 @@ internal static partial class Reconciler
     /// <summary>Returns the staleness bound: the steps of all workers that a model may lack although nothing has failed.</summary>
     private static double StalenessBound(in Situation at)
     {
-        double stepsOfJitter = at.StepTime > TimeSpan.Zero ? Jitter / at.StepTime : 0;
+        double stepsOfDelay = at.StepTime > TimeSpan.Zero ? (Jitter + RoundTripsOfLag * at.RoundTrip) / at.StepTime : 0;
 
         // A worker that never begins an exchange still answers those of its peers.
         double stepsPerExchange = at.Options.ExchangeEvery * Math.Min(1 / at.Options.FetchProbability, NormalLag);
-        return WorkersIn(at) * (Math.Max(NormalLag, stepsOfJitter) + MissedExchanges * (stepsPerExchange - 1));
+        return WorkersIn(at) * (Math.Max(NormalLag, stepsOfDelay) + MissedExchanges * (stepsPerExchange - 1));
     }
 
     /// <summary>Like <see cref="NeedStartOfFirst"/>, and also true if the packets of the method need equal initial weights.</summary>
@@ -110,7 +113,7 @@ internal static partial class Reconciler
     {
         if (NeedSameStart(winner.Version, loser.Version, at))
             return false;
-        if (at.Occasion != Occasion.FinalMerge || loser.SendsResidual)
+        if (at.Occasion != Occasion.FinalMerge || loser.HasHarmlessGaps)
             return true;
 
         // Nothing repairs the final model, so it is not diluted with one that has lost packets.
@@ -132,7 +135,7 @@ internal static partial class Reconciler
     {
         // During the training, lost packets do not count. Otherwise, a slow receiver would copy again and again.
         double gap = winner.Ledger.StepsUnknownTo(loser.Ledger);
-        bool countsLostPackets = at.Occasion == Occasion.FinalMerge && !loser.SendsResidual;
+        bool countsLostPackets = at.Occasion == Occasion.FinalMerge && !loser.HasHarmlessGaps;
         return countsLostPackets ? Math.Max(gap, winner.Progress.LeadOver(loser.Progress)) : gap;
     }
 

@@ -38,6 +38,9 @@ internal readonly record struct Situation(DpwaOptions Options, MethodKind Method
 {
     public Occasion Occasion { get; init; }
 
+    /// <summary>The longest round trip to a peer; zero if it is not known.</summary>
+    public TimeSpan RoundTrip { get; init; }
+
     /// <summary>The steps that a worker takes while a whole model is transferred; 0 if that is not known.</summary>
     public double StepsPerTransfer { get; init; }
 

@@ -3,18 +3,15 @@ using Dpwa.Membership;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Streams;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Relays;
 
 /// <summary>Forwards the workers' broadcasts in a relay, so that a worker uploads each one once, and not once per circuit.</summary>
-/// <remarks>It serves one run at a time. Workers that have already begun the next one use their circuits meanwhile.</remarks>
+/// <remarks>Only workers with the same method, model and run number hear each other. They check the rest themselves.</remarks>
 internal sealed class BroadcastForwarder(RpcEndpoint relay, Action<Link, ReadOnlySpan<byte>> heard)
 {
     private readonly Lock _lock = new();
-    private (string Method, ulong Fingerprint, byte Number) _run;
-    private StreamMesh? _mesh;
-    private int _streams;
+    private readonly Dictionary<Training, Group> _groups = [];
     private long _forwardedBefore;
 
     public long BytesForwarded
@@ -22,19 +19,16 @@ internal sealed class BroadcastForwarder(RpcEndpoint relay, Action<Link, ReadOnl
         get
         {
             lock (_lock)
-                return _forwardedBefore + (_mesh?.BytesForwarded ?? 0);
+                return _forwardedBefore + _groups.Values.Sum(group => group.Mesh.BytesForwarded);
         }
     }
 
     /// <summary>Serves the stream of a worker with a timeout, until it ends.</summary>
     public async ValueTask AnswerAsync(Link link, TimeSpan timeout)
     {
-        if (TryEnter(link, timeout) is not { } mesh)
-        {
-            link.Refuse(RefusalReason.Busy);
-            return;
-        }
-
+        var header = RunHeader.Of(link);
+        var training = new Training(StreamRequest.Read(link).Method, header.Fingerprint, header.Run.Number);
+        StreamMesh mesh = Enter(training, timeout);
         try
         {
             relay.Connections.Detach(link);
@@ -42,43 +36,51 @@ internal sealed class BroadcastForwarder(RpcEndpoint relay, Action<Link, ReadOnl
         }
         finally
         {
-            Leave(mesh);
+            Leave(training);
         }
     }
 
-    private StreamMesh? TryEnter(Link link, TimeSpan timeout)
+    private StreamMesh Enter(Training training, TimeSpan timeout)
     {
-        var header = RunHeader.Of(link);
-        (string Method, ulong, byte) run = (StreamRequest.Read(link).Method, header.Fingerprint, header.Run.Number);
         lock (_lock)
         {
-            if (_mesh is null)
+            if (!_groups.TryGetValue(training, out Group? group))
             {
                 // The mesh knows no addresses, so it never dials.
-                _run = run;
                 RpcEndpoint endpoint = relay.NewClient(timeout, [.. WorkerNames.AllWorkers(relay.Options)]);
-                _mesh = new(endpoint, new(run.Method, static (_, _, _) => true, MaxQueuedBytes: 16 << 20)) { Heard = heard };
-                _mesh.Start();
+                var owner = new StreamOwner(training.Method, static (_, _, _) => true, MaxQueuedBytes: 16 << 20);
+                group = new Group(new StreamMesh(endpoint, owner) { Heard = heard });
+                _groups[training] = group;
+                group.Mesh.Start();
             }
 
-            if (run != _run)
-                return null;
-            _streams++;
-            return _mesh;
+            group.Streams++;
+            return group.Mesh;
         }
     }
 
-    private void Leave(StreamMesh mesh)
+    private void Leave(Training training)
     {
+        Group group;
         lock (_lock)
         {
-            _streams--;
-            if (_streams > 0)
+            group = _groups[training];
+            group.Streams--;
+            if (group.Streams > 0)
                 return;
-            _forwardedBefore = BytesForwarded;
-            _mesh = null;
+            _forwardedBefore += group.Mesh.BytesForwarded;
+            _groups.Remove(training);
         }
 
-        mesh.Close();
+        group.Mesh.Close();
+    }
+
+    private readonly record struct Training(string Method, ulong Fingerprint, byte Number);
+
+    private sealed class Group(StreamMesh mesh)
+    {
+        public StreamMesh Mesh => mesh;
+
+        public int Streams { get; set; }
     }
 }

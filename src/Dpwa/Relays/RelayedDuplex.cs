@@ -16,6 +16,8 @@ internal sealed class RelayedDuplex(IDuplex toRelay, string peer, Action dispose
 
     public HandshakeStage Stage => HandshakeStage.Authenticated;
 
+    public double PacketLoss => toRelay.PacketLoss;
+
     public void Post(ReadOnlySpan<byte> message) => toRelay.Post(message);
 
     public ValueTask WhenReadableAsync() => toRelay.WhenReadableAsync();

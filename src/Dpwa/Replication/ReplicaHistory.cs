@@ -44,6 +44,8 @@ internal sealed class ReplicaHistory(int counter)
 
     public PeerCoverage Peers { get; } = new();
 
+    public LastingGaps LastingGaps { get; } = new();
+
     public ModelVersion Version
     {
         get
@@ -258,6 +260,9 @@ internal sealed class ReplicaHistory(int counter)
 
             if (!hasUpdates)
             {
+                // A peer must not copy this model for the steps that are about to follow.
+                if (IsSparse)
+                    ledger.Received[counter] -= Math.Min(_newSteps, ledger.Received[counter]);
                 ledger.Unsent.Clear();
                 return default;
             }

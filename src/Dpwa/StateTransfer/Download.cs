@@ -140,7 +140,7 @@ internal sealed class Download(
         if (Retries.HasFailed)
             return;
         if (wanted.AcceptsHelper is not null && _missing.Bytes > MaxHelpers * _mainSource.FragmentBytes)
-            await context.WhereAsync([peer, .. PossibleHelpers()], 1 + MaxHelpers, FetchFromAsync).ConfigureAwait(false);
+            await context.WhereAsync([peer, .. HelpingRelay(), .. PossibleHelpers()], 1 + MaxHelpers, FetchFromAsync).ConfigureAwait(false);
         await FetchFromAsync(peer).ConfigureAwait(false);
 
         Task<bool> FetchFromAsync(PeerRecord source) => source == peer
@@ -202,6 +202,13 @@ internal sealed class Download(
             if (!hasArrived)
                 _missing.Add(range);
         }
+    }
+
+    /// <summary>Returns the relay if it keeps the model, because its upload is often the fastest. Its moving averages are old.</summary>
+    private IEnumerable<PeerRecord> HelpingRelay()
+    {
+        bool hasAverages = _layout.Tensors.Any(tensor => tensor.Role == TensorRole.MovingAverage);
+        return context.Peers.Relay is { Keeps: true, Record: var relay } && relay != peer && !hasAverages ? [relay] : [];
     }
 
     /// <summary>Returns the other peers that are training and may be reachable, in random order.</summary>

@@ -36,8 +36,15 @@ internal sealed class PinnedSnapshots(WorkerContext context)
             return _pins.Exists(pin => (peer is null || pin.Peer == peer) && !IsIdleFor(pin, context.Deadline));
     }
 
+    /// <summary>Returns the bytes of a snapshot that a peer has asked for before its last request; 0 if it downloads none.</summary>
+    public long OffsetOf(ulong peer, Snapshot? snapshot)
+    {
+        lock (_lock)
+            return _pins.Find(pin => pin.Peer == peer && pin.Snapshot == snapshot)?.Offset ?? 0;
+    }
+
     /// <summary>Keeps a snapshot for a peer's next request. Returns false if others are fetching too many versions.</summary>
-    public bool TryKeep(ulong peer, Snapshot snapshot)
+    public bool TryKeep(ulong peer, Snapshot snapshot, long offset = 0)
     {
         lock (_lock)
         {
@@ -48,7 +55,7 @@ internal sealed class PinnedSnapshots(WorkerContext context)
                 return false;
 
             Release(peer);
-            _pins.Add(new Pin(peer, snapshot.Lease(), context.Now));
+            _pins.Add(new Pin(peer, snapshot.Lease(), context.Now, offset));
             return true;
         }
     }
@@ -109,6 +116,6 @@ internal sealed class PinnedSnapshots(WorkerContext context)
     private bool IsPinnedForAnotherPeer(ulong peer, Snapshot snapshot) =>
         _pins.Exists(pin => pin.Peer != peer && pin.Snapshot == snapshot && IsPeer(pin.Peer));
 
-    /// <summary>The lease of a snapshot for one client, with the time of its last request.</summary>
-    internal sealed record Pin(ulong Peer, Snapshot Snapshot, TimeSpan AskedAt);
+    /// <summary>The lease of a snapshot for one client, with the time and the position of its last request.</summary>
+    internal sealed record Pin(ulong Peer, Snapshot Snapshot, TimeSpan AskedAt, long Offset);
 }

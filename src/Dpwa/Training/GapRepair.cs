@@ -47,6 +47,8 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
             return;
 
         _overdue.IntersectWith(ledger.Gaps);
+        if (!isIdle)
+            history.LastingGaps.Observe(_overdue.Length, ledger.Tolerance, history.Step);
         _overdue.ExceptWith(ledger.Repeats);
         if (!_overdue.IsEmpty)
             Decide(ledger);

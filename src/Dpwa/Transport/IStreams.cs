@@ -4,7 +4,7 @@ namespace Dpwa.Transport;
 
 /// <summary>Processes a packet, on the thread of its stream. Returns false if it is malformed.</summary>
 /// <param name="origin">The worker that has written it.</param>
-/// <param name="neighbor">The worker that has delivered it: one that forwards, or else the same one.</param>
+/// <param name="neighbor">The worker that has forwarded it. If none has, or only a relay, it is the origin.</param>
 /// <param name="packet">The packet.</param>
 internal delegate bool PacketHandler(ulong origin, PeerRecord neighbor, ReadOnlySpan<byte> packet);
 
@@ -36,14 +36,36 @@ internal interface IStreams
     void Close();
 }
 
+/// <summary>The measurements of the streams that carry this worker's broadcasts.</summary>
+internal interface ILinkSpeeds
+{
+    /// <summary>The longest round trip of a stream, without any queue. Through a relay, it counts twice.</summary>
+    TimeSpan RoundTrip { get; }
+
+    /// <summary>The largest <see cref="Rpc.IDuplex.PacketLoss"/> of a stream.</summary>
+    double PacketLoss { get; }
+
+    /// <summary>Returns the bytes per second that all streams together can carry, if each is as fast as the median one.</summary>
+    double UsualRate();
+
+    /// <summary>Returns the bytes per second of the link that the slowest stream uses; 0 if that is not known.</summary>
+    double BottleneckRate();
+}
+
 /// <summary>Sends packets to the peers that have a stream. No member waits.</summary>
-internal interface INeighbors
+internal interface INeighbors : ILinkSpeeds
 {
     /// <summary>The number of workers whose broadcasts reach this one, directly or through a neighbor.</summary>
     int Sources { get; }
 
+    /// <summary>Whether this worker's broadcasts reach all of those workers too.</summary>
+    bool ReachesSources { get; }
+
     /// <summary>Returns true if there is a stream to a peer; otherwise, false.</summary>
     bool SendsTo(ulong peer);
+
+    /// <summary>Returns true if this worker's broadcasts reach a peer, directly or through a neighbor; otherwise, false.</summary>
+    bool Reaches(ulong peer);
 
     /// <summary>Queues a packet for all neighbors.</summary>
     void Broadcast(ReadOnlySpan<byte> packet);
@@ -54,14 +76,21 @@ internal interface INeighbors
     /// <summary>Returns the size of the next packet in bytes, given the expected time until the packet after that.</summary>
     double Budget(TimeSpan interval);
 
-    /// <summary>Returns the bytes per second that all streams together carry, if each is as fast as the median one.</summary>
-    double UsualRate();
-
-    /// <summary>Returns the bytes per second of the link that the slowest stream uses; 0 if that is not known.</summary>
-    double BottleneckRate();
-
     /// <summary>Returns true if the packets that were queued until a time are under way, and not overdue; otherwise, false.</summary>
     bool IsSending(TimeSpan queuedAt);
+}
+
+/// <summary>Checks the peers whose broadcasts come through a relay, which sends no request by which to refuse them.</summary>
+internal interface IRunCheck
+{
+    /// <summary>The parts of this worker's run header that its peers check.</summary>
+    byte[] Header { get; }
+
+    /// <summary>Returns true if a peer with an untrusted <see cref="Header"/> belongs to this worker's run; otherwise, false.</summary>
+    bool Admits(PeerRecord peer, ReadOnlySpan<byte> header);
+
+    /// <summary>Returns true if a peer's heartbeats arrive, and say that it trains; otherwise, false.</summary>
+    bool IsTraining(ulong peer);
 }
 
 /// <summary>Records and reports how the attempts to reach peers end.</summary>

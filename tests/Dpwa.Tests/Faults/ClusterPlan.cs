@@ -13,8 +13,8 @@ internal sealed class ClusterPlan
 
     private readonly int _hidden;
 
-    /// <summary>Draws a plan, and also its method unless that is given.</summary>
-    public ClusterPlan(int seed, bool hasFaults, string? method = null)
+    /// <summary>Draws a plan, and also its method and its least ping in seconds, unless those are given.</summary>
+    public ClusterPlan(int seed, bool hasFaults, string? method = null, double? ping = null)
     {
         // Neighboring seeds of Random give similar first numbers.
         (Seed, HasFaults, Random) = (seed, hasFaults, new Random((int)NormalStream.Key(seed, 0)));
@@ -52,11 +52,14 @@ internal sealed class ClusterPlan
         double latency = HasSlowLink || Connection.Window < int.MaxValue ? 0.0002
             : isCloseRace && hasFaults ? 0.08 : Pick(0.0002, 0.015);
 
+        // A tiny window takes a round trip for every few bytes, so on a long path, no exchange would end before its deadline.
+        Ping = Math.Max(2 * latency, Connection.Window < int.MaxValue ? 0 : ping ?? Pings.Draw(seed));
+
         // Whole models are averaged after a short partition. Only a long one ends in a state transfer.
         int stretch = isFirstFast && !HasOneWayMethod && seed % 2 == 0 ? 7 : 1;
         Network = new()
         {
-            Latency = Distribution.LogNormal(latency, 0.5),
+            Latency = Distribution.LogNormal(Ping / 2, 0.5),
             BytesPerSecond = HasSlowLink ? 8_000 : default(Distribution?),
 
             // Groups that are apart from the start share no steps, and have different numbers of them.
@@ -106,6 +109,9 @@ internal sealed class ClusterPlan
     /// <summary>The behavior of a connection without faults.</summary>
     public ConnectionFault Connection { get; }
 
+    /// <summary>The usual seconds of a round trip.</summary>
+    public double Ping { get; }
+
     public VirtualNetworkSettings Network { get; }
 
     /// <summary>Returns true if nobody can connect to a worker; otherwise, false.</summary>
@@ -121,7 +127,7 @@ internal sealed class ClusterPlan
     public TimeSpan Seconds(double from, double to) => TimeSpan.FromSeconds(from + (to - from) * Random.NextDouble());
 
     public override string ToString() =>
-        $"{Workers} workers, {Options.Method}, every {Options.ExchangeEvery}, bootstrap {Options.Bootstrap}, "
+        $"{Workers} workers, {Options.Method}, ping {1000 * Ping:0} ms, every {Options.ExchangeEvery}, bootstrap {Options.Bootstrap}, "
         + $"{(IsNonIid ? "non-IID" : "IID")}, hub {Hub}, {Layout.Pieces.Length} pieces, {string.Join(", ", Layout.Tensors)}";
 
     private static bool IsOneWay(string method) => method is not ("dpwa" or "ad-psgd");

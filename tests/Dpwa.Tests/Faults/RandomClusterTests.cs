@@ -10,6 +10,23 @@ public class RandomClusterTests
     public void Under_any_fault_models_stay_intact_and_exchanges_follow_the_equation() =>
         AssertRight(Sweep.FirstFailure(first: 1, seeds: 30, hasFaults: true));
 
+    /// <summary>These seeds failed before each drew a ping, so they run without one.</summary>
+    [Theory]
+    [InlineData(1774, null)]            // A link that had served a download counted as connected forever.
+    [InlineData(907728, null)]
+    [InlineData(1013, null)]            // The same, and a worker copied a forwarder again and again.
+    [InlineData(910469, "sparse")]      // A forwarder took the distance for a slow link.
+    [InlineData(916861, "sparse")]
+    [InlineData(1430, null)]
+    [InlineData(905875, null)]
+    [InlineData(902744, null)]
+    public void Seeds_that_have_failed_before_pass(int seed, string? method) =>
+        new RandomCluster(new ClusterPlan(seed, hasFaults: true, method, ping: 0)).Run();
+
+    [Theory]
+    [InlineData(2002669)]               // The saver's model had shrunk, so that all others looked huge.
+    public void Seeds_that_have_failed_with_their_ping_pass(int seed) => AssertRight(Sweep.FirstFailure(seed, seeds: 1, hasFaults: true));
+
     [Fact]
     public void The_same_seed_leads_to_the_same_run()
     {

@@ -168,7 +168,7 @@ public sealed class SparseEndTests : IDisposable
 
     /// <summary>The peer diverges during an outage, and publishes those updates afterwards.</summary>
     [Theory]
-    [InlineData(20)]
+    [InlineData(17)]
     [InlineData(14)] // The two have only just reconnected.
     public void A_peer_is_an_outlier_for_the_updates_that_the_saver_has_rejected(int healthySteps)
     {

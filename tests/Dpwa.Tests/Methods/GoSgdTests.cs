@@ -76,7 +76,7 @@ public class GoSgdTests
         using var mesh = VirtualMesh.Published(models, options, new VirtualNetworkSettings { Latency = latency.TotalSeconds });
 
         // With most of its push-sum weight under way, GoSGD converges slowly.
-        for (int step = 0; step < 40_000; step++)
+        for (int step = 0; step < 80_000; step++)
             mesh.Step(models);
 
         Assert.All(models, model => Assert.Equal(4, model[0], 0.5f));

@@ -233,7 +233,7 @@ public class ReconcilerTests
         Situation merge = Packet with { Occasion = Occasion.FinalMerge };
         AssertVerdict(Average, slowReceiver, Model(500, 500), Packet);
         AssertVerdict(Adopt, slowReceiver, Model(500, 500), merge);
-        AssertVerdict(Average, slowReceiver with { SendsResidual = true }, Model(500, 500), merge);
+        AssertVerdict(Average, slowReceiver with { HasHarmlessGaps = true }, Model(500, 500), merge);
     }
 
     [Fact]
@@ -405,7 +405,7 @@ public class ReconcilerTests
                 Version = version,
                 Grace = random.Next(4) == 0 ? random.Next(200) : 0,
                 StepsOfLastCopy = random.Next(4) == 0 ? random.Next(600) : 0,
-                SendsResidual = random.Next(4) == 0,
+                HasHarmlessGaps = random.Next(4) == 0,
             };
             return random.Next(10) == 0 ? Completed(model) : model;
         }

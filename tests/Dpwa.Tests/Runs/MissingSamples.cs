@@ -1,3 +1,7 @@
+using System.Globalization;
+using Dpwa.Monitoring;
+using Dpwa.Tests.Support;
+
 namespace Dpwa.Tests.Runs;
 
 /// <summary>A sample that a process has trained on, as the index of its weight, and the number of that step in the process.</summary>
@@ -17,6 +21,9 @@ internal sealed class MissingSamples
 
     /// <summary>The steps that a complete model may lack, because their packets may have been under way.</summary>
     private const int ToleratedSteps = 10;
+
+    /// <summary>The share of the samples that a saver may have missed long before the end.</summary>
+    private const double OldGaps = 0.15;
 
     /// <summary>The factor by which the missing share of a summary may be too low or too high.</summary>
     private const int EstimateFactor = 2;
@@ -61,14 +68,20 @@ internal sealed class MissingSamples
 
         // Without a plan, nothing is repeated, so the side with less work loses it.
         double discarded = _run.Scenario.HasPlan ? 0 : Math.Min(admitted, _counted / 2);
-        if (Without(HasCause) is var unexplained && unexplained.Length > allowed + discarded)
+
+        // A saver that keeps its old gaps must say how large they are.
+        double[] kept = [.. _save.Worker.Logs.Of(nameof(LogMessages.MergeKeepsOldGaps)).Select(ShareIn)];
+        if (kept.Sum() > OldGaps)
+            yield return $"the saver has kept gaps of {kept.Sum():P0}";
+        double keptGaps = kept.Sum() * _counted;
+        if (Without(HasCause) is var unexplained && unexplained.Length > allowed + discarded + keptGaps)
             yield return $"nothing explains why the weights lack {Describe(unexplained)}";
 
-        if (Without(read => ShareOf(read.Worker)?.MissingSteps > 0) is var unnamed && unnamed.Length > allowed)
+        if (Without(read => ShareOf(read.Worker)?.MissingSteps > 0) is var unnamed && unnamed.Length > allowed + keptGaps)
             yield return $"the summary does not say that the weights lack {Describe(unnamed)}";
         SampleRead[] all = Without(_ => false);
         int residuals = _run.Disruptions.Sum(fault => fault.Workers) + _run.Workers.Count(IsLeftOut);
-        if (all.Length > residuals * UnsentSteps * _run.Scenario.ExchangeEvery * batch + allowed + discarded)
+        if (all.Length > residuals * UnsentSteps * _run.Scenario.ExchangeEvery * batch + allowed + discarded + keptGaps)
             yield return $"{residuals} lost residuals cannot hold {Describe(all)}";
         double estimated = _save.Summary.MissingShare * _counted;
         if (all.Length > EstimateFactor * estimated + allowed)
@@ -103,6 +116,8 @@ internal sealed class MissingSamples
         int ofResidual = AssumedSteps * _run.Scenario.ExchangeEvery + workers * _run.Scenario.TransferSteps / 2;
         return residuals * ofResidual + workers * ToleratedSteps;
     }
+
+    private static double ShareIn(LogEntry line) => double.Parse(line["Percent"]!, CultureInfo.InvariantCulture) / 100;
 
     private static TimeSpan TimeOf(SampleRead read) => read.Worker.StepTimes[read.Step];
 

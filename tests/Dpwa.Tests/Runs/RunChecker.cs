@@ -137,37 +137,19 @@ internal static class RunChecker
         if (replaced > scenario.MaxCopies)
             yield return $"{replaced} models were replaced";
         double twice = (double)run.Workers.Sum(worker => worker.Samples) / run.Total - 1;
-        if (twice > scenario.MaxReadTwice)
+        double stepsOfDistance = MaxRepeatedSteps(run, run.Ping) - MaxRepeatedSteps(run, ping: 0);
+        if (twice > scenario.MaxReadTwice + stepsOfDistance / scenario.Steps)
             yield return $"{twice:P0} of the samples were read twice";
-        if (!scenario.HasFaults && !scenario.HasOwnData && !scenario.HasSlowSaver && RepeatedSteps(run) > MaxRepeatedSteps(run))
+        bool mayRepeat = scenario.HasFaults || scenario.HasOwnData || scenario.HasSlowSaver;
+        if (!mayRepeat && RepeatedSteps(run) > MaxRepeatedSteps(run, run.Ping))
             yield return $"without a fault, the workers have repeated {RepeatedSteps(run):0} steps each";
         if (scenario.CopiesOnce && run.Workers.Any(CopiesAgain))
             yield return "a worker has begun another copy after its first";
-        if (LargestSetback(run) is var setback && setback > scenario.MaxSetback)
+        if (run.Workers.Max(worker => worker.LargestSetback) is var setback && setback > scenario.MaxSetback)
             yield return $"a model was set back by {setback} steps";
         double[] jumps = [.. run.Workers[0].Jumps.Order()];
         if (jumps.Length > 0 && (jumps[0] < 0 || jumps[jumps.Length * 99 / 100] > scenario.MaxJump))
             yield return $"the schedule moves by {jumps[0]} to {jumps[jumps.Length * 99 / 100]} in a step";
-    }
-
-    /// <summary>Returns the most steps by which one step has set a model back.</summary>
-    /// <remarks>
-    /// A sparse message with samples of the same block has so coarse a scale that it rounds the depth to 0. Some workers get there in
-    /// several steps, so the setbacks around such a moment do not count.
-    /// </remarks>
-    private static double LargestSetback(SimulatedRun run)
-    {
-        Setback[] all = [.. run.Workers.SelectMany(worker => worker.Setbacks)];
-        TimeSpan[] roundings = [.. all.Where(setback => run.Method == "sparse" && setback.IsToZero).Select(setback => setback.At)];
-        return run.Workers
-            .SelectMany(worker => worker.Setbacks.Where(setback => !roundings.Any(at => StepsBetween(worker, at, setback.At) <= 3)))
-            .Select(setback => setback.Steps)
-            .DefaultIfEmpty()
-            .Max();
-
-        // A worker that sleeps gets the rounded depth only with its next steps.
-        static int StepsBetween(SimulatedWorker worker, TimeSpan one, TimeSpan other) =>
-            Math.Abs(worker.StepTimes.Count(time => time <= one) - worker.StepTimes.Count(time => time <= other));
     }
 
     /// <summary>Returns the time in which the workers have read samples again, in steps of the fastest.</summary>
@@ -179,15 +161,18 @@ internal static class RunChecker
     /// Returns the limit that docs/concepts/run.md states. The workers read on until one model has all samples. With sparse gossip, a
     /// packet tells them that within a few exchanges. With AD-PSGD, the ledger travels only with whole models, from peer to peer.
     /// </summary>
-    private static double MaxRepeatedSteps(SimulatedRun run)
+    private static double MaxRepeatedSteps(SimulatedRun run, double ping)
     {
         RunScenario scenario = run.Scenario;
         int delay = scenario.ExchangeEvery + scenario.Prefetch;
+        double pingSteps = ping / SimulatedRun.StepTime.TotalSeconds;
 
         // A worker sends one packet in each step, so the news of the slowest is the oldest.
         double slowest = run.Workers.Select(worker => worker.Speed).Where(speed => speed > StragglerSpeed).Min();
         if (run.Method == "sparse")
-            return (30 + 6 * delay) / slowest;
-        return 2 * Math.Min(run.Workers.Count, 8) * (10 + delay + scenario.TransferSteps);
+            return (30 + 6 * (delay + pingSteps)) / slowest;
+
+        // A swap takes three round trips besides its transfer.
+        return 2 * Math.Min(run.Workers.Count, 8) * (10 + delay + scenario.TransferSteps + 3 * pingSteps);
     }
 }

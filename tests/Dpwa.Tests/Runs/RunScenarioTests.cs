@@ -3,16 +3,23 @@ namespace Dpwa.Tests.Runs;
 /// <summary>Tests a few seeds of each <see cref="RunScenario"/>; <c>bash tests/runs.sh</c> runs thousands.</summary>
 public class RunScenarioTests
 {
+    /// <summary>The ping of all runs before each seed drew one.</summary>
+    private const double ShortPing = 0.002;
+
     public static TheoryData<string> Quick => [.. RunScenario.All.Where(scenario => scenario.Value.Cost <= 10).Select(named => named.Key)];
 
     [Theory]
     [InlineData("NAT", 16)]             // The hub has its streams, but is still joining.
     [InlineData("NAT, equal", 13)]      // The first worker hears its peers before they hear it.
-    public void The_first_updates_reach_a_peer_that_starts_a_little_later(string scenario, int seed)
-    {
-        string? failure = RunSweep.FirstFailure(scenario, seed, seeds: 1);
-        Assert.True(failure is null, failure);
-    }
+    public void The_first_updates_reach_a_peer_that_starts_a_little_later(string scenario, int seed) =>
+        AssertPasses(RunScenario.All[scenario], seed, ShortPing);
+
+    [Theory]
+    [InlineData("relay down", 900007)]
+    [InlineData("relay down", 900012)]
+    [InlineData("own data, faults", 900001)]
+    public void Seeds_that_have_failed_on_a_long_path_pass(string scenario, int seed) =>
+        AssertPasses(RunScenario.All[scenario], seed, ping: 0.08);
 
     [Theory]
     [InlineData("everything", 3)]
@@ -34,12 +41,7 @@ public class RunScenarioTests
     public void Seeds_that_have_failed_before_pass_with_each_method(string scenario, int seed)
     {
         foreach (string method in (string[])["sparse", "ad-psgd"])
-        {
-            using var run = new SimulatedRun(RunScenario.All[scenario] with { Methods = [method] }, seed);
-            run.Run();
-            string? failure = RunChecker.Check(run).FirstOrDefault();
-            Assert.True(failure is null, $"{method}: {failure}");
-        }
+            AssertPasses(RunScenario.All[scenario] with { Methods = [method] }, seed, ShortPing);
     }
 
     [Theory]
@@ -48,5 +50,13 @@ public class RunScenarioTests
     {
         string? failure = RunSweep.FirstFailure(scenario, first: 1, seeds: 2);
         Assert.True(failure is null, failure);
+    }
+
+    private static void AssertPasses(RunScenario scenario, int seed, double ping)
+    {
+        using var run = new SimulatedRun(scenario, seed, ping);
+        run.Run();
+        string? failure = RunChecker.Check(run).FirstOrDefault();
+        Assert.True(failure is null, $"{run.Method}: {failure}");
     }
 }

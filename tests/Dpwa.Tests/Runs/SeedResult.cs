@@ -39,7 +39,7 @@ internal sealed record SeedResult(string Scenario, int Seed)
         var result = new SeedResult(scenario, seed);
         if (BrokenPromises(run) is [_, ..] broken)
         {
-            string where = $"Seed {seed} of '{scenario}' with {run.Method} ({string.Join("; ", run.History)})";
+            string where = $"Seed {seed} of '{scenario}' with {run.Method} at {1000 * run.Ping:0} ms ({string.Join("; ", run.History)})";
             result = result with { Failure = $"{where}: {string.Join('\n', broken)}" };
         }
 

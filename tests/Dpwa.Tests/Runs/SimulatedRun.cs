@@ -41,8 +41,10 @@ internal sealed class SimulatedRun : IDisposable
     private TimeSpan? _disturbedAt;
     private Relay? _relay;
 
-    public SimulatedRun(RunScenario scenario, int seed)
+    /// <summary>Draws a run, and also its ping in seconds, unless that is given.</summary>
+    public SimulatedRun(RunScenario scenario, int seed, double? ping = null)
     {
+        Ping = ping ?? Pings.Draw(seed);
         (Scenario, _random) = (scenario, new(seed));
         _worldSize = scenario.WorldSize ?? _random.Next(2, 7);
         Total = scenario.Steps * _worldSize * UsualBatch;
@@ -56,7 +58,7 @@ internal sealed class SimulatedRun : IDisposable
         // A plan in steps is twice as long if the worker with the largest batches founds it.
         int padded = (int)(scenario.TransferSteps * StepTime.TotalSeconds * SlowBytesPerSecond / sizeof(float));
         int length = Math.Max(padded, SimulatedWorker.FirstSample + (scenario.CountsSteps ? 2 : 1) * Total);
-        Layout = new(ParameterLayout.Flat(length).Tensors) { PieceSize = padded == 0 ? 64 * Math.Max(1, length / 256) : 1 << 16 };
+        Layout = new(TensorsOf(length)) { PieceSize = padded == 0 ? 64 * Math.Max(1, length / 256) : 1 << 16 };
         _options = GossipMethods.Options(scenario.Methods[seed % scenario.Methods.Length]) with
         {
             // The distances between the marks of the samples are nothing like those of a training.
@@ -67,6 +69,7 @@ internal sealed class SimulatedRun : IDisposable
         };
         var network = new VirtualNetworkSettings
         {
+            Latency = Ping / 2,
             Partitions = _partitions,
             BytesPerSecond = scenario.TransferSteps > 0 || scenario.HasSlowSaver ? SlowBytesPerSecond : default(Distribution?),
         };
@@ -89,6 +92,9 @@ internal sealed class SimulatedRun : IDisposable
     }
 
     public RunScenario Scenario { get; }
+
+    /// <summary>The seconds of a round trip between two machines.</summary>
+    public double Ping { get; }
 
     public VirtualCluster Cluster { get; }
 
@@ -247,6 +253,18 @@ internal sealed class SimulatedRun : IDisposable
         2 when random.Next(3) == 0 => new() { SilentFrom = random.Next(50_000), Struck = Disrupt },
         _ => ConnectionFault.None,
     };
+
+    /// <summary>If setbacks are checked, the depth gets a tensor of its own. A message with samples would round it away.</summary>
+    private IEnumerable<TensorInfo> TensorsOf(int length)
+    {
+        if (double.IsInfinity(Scenario.MaxSetback))
+            return ParameterLayout.Flat(length).Tensors;
+        return
+        [
+            new TensorInfo("depth", [SimulatedWorker.FirstSample], ElementType.Float32, TensorRole.Parameter),
+            new TensorInfo("samples", [length - SimulatedWorker.FirstSample], ElementType.Float32, TensorRole.Parameter),
+        ];
+    }
 
     private void Disrupt() => Disruptions.Add(new(Cluster.Now, Workers: 1));
 

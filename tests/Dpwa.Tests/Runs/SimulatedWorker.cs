@@ -6,9 +6,6 @@ using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Runs;
 
-/// <summary>A step in which a model has lost progress, measured in steps.</summary>
-internal readonly record struct Setback(TimeSpan At, double Steps, bool IsToZero);
-
 /// <summary>
 /// One process of a <see cref="SimulatedRun"/>: it trains, merges and saves. Its weights are the truth that the ledger is checked against:
 /// training on a sample adds 1 to a weight that belongs to that sample alone. It polls the calls that block, as Python does.
@@ -79,13 +76,14 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
     /// <summary>The weights with which the worker has entered the final merge; null before that.</summary>
     public float[]? LastWeights { get; private set; }
 
-    /// <summary>The steps in which the model has lost more than a step of its depth.</summary>
-    public List<Setback> Setbacks { get; } = [];
+    /// <summary>The most steps of its depth that the model has lost in one step.</summary>
+    public double LargestSetback { get; private set; }
 
     /// <summary>The moves of the schedule in each step.</summary>
     public List<double> Jumps { get; } = [];
 
-    public Span<byte> Segment(int index) => MemoryMarshal.AsBytes(Weights.AsSpan());
+    public Span<byte> Segment(int index) =>
+        MemoryMarshal.AsBytes(Weights.AsSpan(index * FirstSample, (int)Layout.Tensors[index].Elements));
 
     public void Start(DpwaOptions options, (float[] Weights, CheckpointState State)? checkpoint, bool isRestarted)
     {
@@ -190,8 +188,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
 
             Dpwa.Worker.Loop.Progress.Refresh();
             Jumps.Add((Dpwa.Progress ?? 0) - position);
-            if ((depth - Weights[Depth]) / DepthPerStep is > 1 and var steps)
-                Setbacks.Add(new Setback(run.Cluster.Now, steps, IsToZero: Weights[Depth] < 2 * DepthPerStep));
+            LargestSetback = Math.Max(LargestSetback, (depth - Weights[Depth]) / DepthPerStep);
             run.Stepped(this);
             if (IsPreempted)
                 return;

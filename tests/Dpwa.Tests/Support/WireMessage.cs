@@ -138,7 +138,7 @@ internal readonly record struct WireMessage
         byte[] content = [.. runHeader, .. Type == MessageType.Acceptance ? Bytes(Action) : [], .. model, .. Rest ?? DefaultRest];
         byte[] envelope =
         [
-            .. "DPWA"u8, 29, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
+            .. "DPWA"u8, 30, (byte)Type, (byte)Reason, (byte)Fault, .. Bytes(HasDuplicateName),
             (byte)runHeader.Length, .. Bytes((ushort)content.Length),
             .. Bytes(Cluster), .. Bytes(Sender), .. Bytes(Receiver), .. Bytes(Incarnation), .. Bytes(Request), .. Bytes(BodyLength),
         ];

@@ -236,6 +236,8 @@ internal sealed class AnchorDownload(
         {
             if (!HasStartOfSource(helper))
                 return false;
+            if (context.Peers.IsRelay(helper.Sender) && !Reconciler.KeepsStep(ledger, _ledger, at))
+                return false;
             bool hasMoreGaps = ledger.MissingSamples > _ledger.MissingSamples + _ledger.Tolerance;
             bool isBehind = Reconciler.IsFarAhead(ModelProgress.Of(_ledger), ModelProgress.Of(ledger), at);
             return !hasMoreGaps && !isBehind && !Reconciler.IsStale(ledger, _ledger, at);
@@ -270,7 +272,6 @@ internal sealed class AnchorDownload(
         if (own.Step == 0 || IsModelLost || request.IsUnconditional)
             return true;
 
-        // The source may only have forwarded the packet that caused the download, and be as far behind as this worker.
         return Reconciler.AddsSteps(history.SharedLedger(new Ledger()), model.Ledger)
             || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
     }

@@ -20,9 +20,6 @@ namespace Dpwa.Methods.OneWay;
 /// </remarks>
 internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
 {
-    /// <summary>A worker's first packet may stand for this many steps: two cycles of the visits of a large model.</summary>
-    private const int StepsOfFirstPacket = 16;
-
     private readonly Lock _lock = new();
     private readonly Dictionary<ulong, (ushort Sequence, long Step)> _lastPackets = [];
     private readonly List<(Origin Origin, Frame Packet)> _held = [];
@@ -103,9 +100,17 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         int counter = context.Peers.List.IndexOf(worker.Id) % Ledger.Counters;
         lock (_lock)
         {
-            bool isFirst = PacketFormat.ReadStatus(ref reader, _packetLedger).IsFirstPacket;
+            ModelInfo status = PacketFormat.ReadStatus(ref reader, _packetLedger);
+            if (status.IsFirstPacket)
+                _lastPackets.Remove(worker.Id);
+
+            // A worker that is still holding its first updates back sends only its ledger.
+            bool isEmpty = status.NewSteps.Count == 0 && reader.Rest.IsEmpty;
+            if (isEmpty && !_lastPackets.ContainsKey(worker.Id))
+                return;
+
             long step = _packetLedger.Steps[counter];
-            var origin = new Origin(worker.Id, counter, step, Follows: PrecedingStep(worker.Id, sequence, step, isFirst));
+            var origin = new Origin(worker.Id, counter, step, Follows: PrecedingStep(worker.Id, sequence, step, status.NewSteps.Count));
             _lastPackets[worker.Id] = (sequence, step);
             if (!_isIntact)
                 return;
@@ -118,12 +123,13 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     }
 
     /// <summary>Returns the step up to which the copy must have a worker's packets, so that this one leaves no gap.</summary>
-    private long PrecedingStep(ulong worker, ushort sequence, long step, bool isFirst)
+    private long PrecedingStep(ulong worker, ushort sequence, long step, uint newSteps)
     {
-        if (isFirst)
-            return step - StepsOfFirstPacket;
-        if (_lastPackets.TryGetValue(worker, out (ushort Sequence, long Step) last) && sequence == (ushort)(last.Sequence + 1))
+        bool hasHeardWorker = _lastPackets.TryGetValue(worker, out (ushort Sequence, long Step) last);
+        if (hasHeardWorker && sequence == (ushort)(last.Sequence + 1))
             return last.Step;
+        if (!hasHeardWorker && newSteps > 0)
+            return step - newSteps;
 
         // The previous packet has not arrived. A step can have several packets, so it may even belong to this step.
         return step + 1;

@@ -71,6 +71,7 @@ internal sealed class CopyDecision(WorkerContext context, ReplicaHistory history
         Situation at = comparison.Situation with
         {
             Occasion = Occasion.Packet,
+            RoundTrip = neighbors?.RoundTrip ?? TimeSpan.Zero,
             StepsPerTransfer = stepsPerCopy ?? 0,
             IsMeasuringLink = stepsPerCopy is null,
             IgnoredPackets = ignored,

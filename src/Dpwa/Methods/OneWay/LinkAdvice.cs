@@ -8,7 +8,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Methods.OneWay;
 
-/// <summary>Says once if the packets of sparse gossip show that the network could carry whole models, or is too slow.</summary>
+/// <summary>Says once if the packets of sparse gossip show that the network could carry whole models, or why it is too slow.</summary>
 internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, WorkerPolicies policies)
 {
     /// <summary>The number of consecutive steps in which the link must look fast. A program's first steps are unusually long.</summary>
@@ -16,6 +16,15 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
 
     /// <summary>From this transfer time on, in steps, other workers add little; see will-it-pay-off.md.</summary>
     private const double SlowTransferSteps = 1000;
+
+    /// <summary>From this round trip on, in steps, updates are so late that other workers add little.</summary>
+    private const double LongRoundTripSteps = 20;
+
+    /// <summary>A shorter round trip is that of a local network, where it is the steps that are too short.</summary>
+    private static readonly TimeSpan MinLongRoundTrip = TimeSpan.FromMilliseconds(20);
+
+    /// <summary>From this share of lost packets on, the usual congestion control leaves most of a long link idle.</summary>
+    private const double HarmfulLoss = 0.0005;
 
     /// <summary>The time for which the link must look slow. Its estimate starts low, and falls during a short congestion.</summary>
     private static readonly TimeSpan MinSlowTime = TimeSpan.FromSeconds(20);
@@ -25,35 +34,46 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
     private bool _hasAdvised;
 
     /// <summary>Looks at the links after a step. Only the training thread calls it.</summary>
-    public void Stepped(INeighbors neighbors)
+    public void Stepped(ILinkSpeeds links)
     {
-        double bytesPerSecond = Math.Min(neighbors.BottleneckRate(), context.Options.MaxUploadBytesPerSecond ?? double.MaxValue);
+        double bytesPerSecond = Math.Min(links.BottleneckRate(), context.Options.MaxUploadBytesPerSecond ?? double.MaxValue);
         if (!policies.HasSlowLink)
-            WarnIfSlow(bytesPerSecond);
+            WarnIfSlow(bytesPerSecond, links);
         if (!_hasAdvised)
-            AdviseIfFast(bytesPerSecond);
+            AdviseIfFast(bytesPerSecond, links.RoundTrip);
     }
 
-    private void WarnIfSlow(double bytesPerSecond)
+    private void WarnIfSlow(double bytesPerSecond, ILinkSpeeds links)
     {
         // While a peer is away, the rate of its stream says nothing about the link.
         double bytesPerStep = bytesPerSecond * policies.StepTime.TotalSeconds;
         bool isKnown = bytesPerStep > 0 && !heartbeats.View.AnyIs(MemberStatus.Suspect);
         double transferSteps = isKnown ? context.PayloadBytes / bytesPerStep : 0;
-        _slowSince = transferSteps < SlowTransferSteps ? null : _slowSince ?? context.Now;
+        TimeSpan roundTrip = links.RoundTrip;
+        double roundTripSteps = isKnown && roundTrip >= MinLongRoundTrip ? roundTrip / policies.StepTime : 0;
+        bool isFar = roundTripSteps >= LongRoundTripSteps;
+        _slowSince = isFar || transferSteps >= SlowTransferSteps ? _slowSince ?? context.Now : null;
         if (_slowSince is not { } since || context.Now - since < MinSlowTime)
             return;
 
         policies.HasSlowLink = true;
-        context.Log.LinkIsSlow(100 * Math.Round(transferSteps / 100));
+        double roundedSteps = 100 * Math.Round(transferSteps / 100);
+        bool isAtUploadLimit = 2 * bytesPerSecond >= context.Options.MaxUploadBytesPerSecond;
+        double loss = isAtUploadLimit ? 0 : links.PacketLoss;
+        if (isFar)
+            context.Log.PeersAreFarAway(roundTrip.TotalMilliseconds, roundTripSteps);
+        else if (loss >= HarmfulLoss)
+            context.Log.LinkIsLossy(100 * loss, roundedSteps);
+        else
+            context.Log.LinkIsSlow(roundedSteps);
     }
 
-    private void AdviseIfFast(double bytesPerSecond)
+    private void AdviseIfFast(double bytesPerSecond, TimeSpan roundTrip)
     {
         // Sparse gossip loses much more with non-IID data, so AD-PSGD is then the better method as long as it keeps up at all.
         bool hasOwnData = heartbeats.Header.Terms.Data == DataKind.Own;
         double allowedSteps = hasOwnData ? MethodChoice.MaxStepsPerSwap : 1;
-        bool isFast = context.PayloadBytes <= bytesPerSecond * allowedSteps * ShortestStep().TotalSeconds;
+        bool isFast = context.PayloadBytes <= bytesPerSecond * (allowedSteps * ShortestStep() - roundTrip).TotalSeconds;
         _fastSteps = isFast ? _fastSteps + 1 : 0;
         if (_fastSteps < MinSteps)
             return;

@@ -19,7 +19,9 @@ internal sealed class OneWayEnd(
     /// <inheritdoc cref="IPeerUpdates.IsSending"/>
     public bool IsSending => streams.Neighbors?.IsSending(_finishedAt) is true;
 
-    public LastModel? TryFinish()
+    /// <summary>Prepares the last model.</summary>
+    /// <param name="stepsToMix">The steps in which the workers publish as many values as the model has.</param>
+    public LastModel? TryFinish(int stepsToMix)
     {
         if (!TrySettleAnchor())
             return LastModel.NotFinite;
@@ -27,7 +29,7 @@ internal sealed class OneWayEnd(
         // A change since the last step is a constraint or a mask, which the peers' updates would violate.
         live.AwaitDevice();
         bool isConstrained = HasChangedSinceLastStep();
-        if (!TryOverwriteAnchorWithWeights(isConstrained))
+        if (!TryOverwriteAnchorWithWeights(isConstrained, stepsToMix))
             return LastModel.NotFinite;
 
         runner.IsConnecting = false;
@@ -100,7 +102,7 @@ internal sealed class OneWayEnd(
     /// Sets the anchor to the last live model, and keeps their difference as the residual. Returns false if the model is not finite
     /// and cannot be restored.
     /// </summary>
-    private bool TryOverwriteAnchorWithWeights(bool isConstrained)
+    private bool TryOverwriteAnchorWithWeights(bool isConstrained, int stepsToMix)
     {
         if (isConstrained)
             live.Queue?.Discard(isLost: false);
@@ -109,7 +111,7 @@ internal sealed class OneWayEnd(
         if (runner.HasFoundNotFinite && live.Recovers)
             runner.ResetAll();
         replica.History.JoinLedgers(streams.IsModelIncomplete);
-        runner.Residual = NewResidual(isConstrained);
+        runner.Residual = NewResidual(isConstrained, stepsToMix);
 
         // The first call makes room for the residual, and the second for those of the peers.
         runner.Trim();
@@ -119,15 +121,17 @@ internal sealed class OneWayEnd(
     }
 
     /// <summary>Creates an empty residual for the final merge; null if there is no shared anchor, or no peer.</summary>
-    private Residual? NewResidual(bool isConstrained)
+    private Residual? NewResidual(bool isConstrained, int stepsToMix)
     {
         if (!sharesAnchor || context.Peers.Count == 0)
             return null;
         bool wasAlone = presence.WasAlone;
+        ReplicaHistory history = replica.History;
         return new Residual(replica.Layout)
         {
             IsPrivate = isConstrained || (wasAlone && presence.IsAnchorPrivate),
             HasStaleAnchor = wasAlone,
+            OldGaps = context.Options.Policies.KeepOldGaps ? history.LastingGaps.Before(history.Step - stepsToMix) : 0,
             UsualRate = streams.Neighbors?.UsualRate() ?? 0,
         };
     }

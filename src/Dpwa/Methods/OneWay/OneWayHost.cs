@@ -114,7 +114,7 @@ internal sealed class OneWayHost(
 
     public void WeightsLoaded() => replacement.MayBeLoaded = true;
 
-    public LastModel? TryFinish() => end.TryFinish();
+    public LastModel? TryFinish() => end.TryFinish(stepsToMix: 3 * UnsentStepsAtFault);
 
     public Task HandOverAsync() => end.HandOverAsync();
 

@@ -26,7 +26,7 @@ internal static class OneWayWiring
         var publisher = new Publisher(context, history, policies, live, parts.Contacts);
         var runner = new MethodRunner(context, replica, policies, publisher, method, sharesAnchor);
         var staging = new BlockStaging(context, policies, live, runner);
-        var presence = new PeerPresence(context, history, runner, sharesAnchor);
+        var presence = new PeerPresence(context, parts.Heartbeats, history, runner, sharesAnchor);
         var copies = new CopyDecision(context, history, parts.Comparison);
         var download = new AnchorDownload(
             context, replica, history, parts.Comparison, parts.Transfer, parts.Decisions, parts.Results, parts.Entry, runner, sharesAnchor);

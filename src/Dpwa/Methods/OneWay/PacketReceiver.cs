@@ -40,7 +40,7 @@ internal sealed class PacketReceiver(
                 return false;
             presence.PacketArrived();
             if (!ledger.IsDone)
-                RepeatLastLedger(neighbor);
+                RepeatLastLedger(origin);
             if (download.TryReceive(theirs, ledger, messages) is { } inCopy)
                 return !inCopy.IsMalformed;
 
@@ -50,7 +50,9 @@ internal sealed class PacketReceiver(
 
             // Staleness is judged before the ledgers merge, which would hide it.
             ExchangeAction action = Decide(own, theirs, ledger);
-            if (action == ExchangeAction.Adopt)
+
+            // A forwarder's model may be as stale as this one. Once it is better, its own packets show that.
+            if (action == ExchangeAction.Adopt && neighbor.Id == origin)
                 download.Begin(neighbor);
             if (action != ExchangeAction.Average)
                 return true;
@@ -67,14 +69,14 @@ internal sealed class PacketReceiver(
 
     /// <summary>Sends the ledger again after this worker's last step, once per timeout, because a peer still trains.</summary>
     /// <remarks>That peer may have missed the last packet, and would then train on samples that have already been read.</remarks>
-    private void RepeatLastLedger(PeerRecord neighbor)
+    private void RepeatLastLedger(ulong peer)
     {
         TimeSpan now = context.Now;
         if (download.HasTrainingEnded)
         {
-            // After an outage, the neighbor's stream can open before the one to it.
+            // After an outage, the peer's packets can arrive before there is a route to it.
             bool isDue = now.Ticks >= Volatile.Read(ref _nextRepeatTicks);
-            if (!isDue || runner.Neighbors?.SendsTo(neighbor.Id) is not true)
+            if (!isDue || runner.Neighbors?.Reaches(peer) is not true)
                 return;
             publisher.RepeatLedger();
         }

@@ -1,4 +1,5 @@
 using Dpwa.Execution;
+using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Reconciliation;
 using Dpwa.Replication;
@@ -12,7 +13,8 @@ namespace Dpwa.Methods.OneWay;
 /// After a longer one, the anchor follows the weights without publishing them, and becomes <i>private</i>: it has progress that
 /// the peers' anchors lack, which the final merge must know.
 /// </remarks>
-internal sealed class PeerPresence(WorkerContext context, ReplicaHistory history, MethodRunner runner, bool sharesAnchor)
+internal sealed class PeerPresence(
+    WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, MethodRunner runner, bool sharesAnchor)
 {
     /// <summary>The steps after which the workers have published as many values as the model has, so that anchors agree again.</summary>
     public const int StepsToMix = 50;
@@ -23,6 +25,9 @@ internal sealed class PeerPresence(WorkerContext context, ReplicaHistory history
     /// </summary>
     public const int MaxOutageSteps = 50;
 
+    /// <summary>The round trips in which two workers open their streams, and agree on the routes.</summary>
+    private const int RoundTripsToConnect = 10;
+
     /// <summary>The recent steps without peers. Each step with peers makes up for one.</summary>
     private int _stepsAlone;
 
@@ -30,6 +35,7 @@ internal sealed class PeerPresence(WorkerContext context, ReplicaHistory history
     private volatile bool _hasReceived;
 
     private long _stepsSinceFirstPacket;
+    private long _stepsSinceOpened;
     private TimeSpan _openedAt;
 
     /// <summary>Whether the anchor took the progress of steps without peers, so that the residual lacks it.</summary>
@@ -51,6 +57,7 @@ internal sealed class PeerPresence(WorkerContext context, ReplicaHistory history
         runner.IsConnecting = sharesAnchor;
         _hasReceived = false;
         _stepsSinceFirstPacket = 0;
+        _stepsSinceOpened = 0;
         _openedAt = context.Now;
     }
 
@@ -70,6 +77,7 @@ internal sealed class PeerPresence(WorkerContext context, ReplicaHistory history
     /// <summary>Counts a step, and tells the runner whether to go on holding updates back.</summary>
     public void Stepped(INeighbors? neighbors)
     {
+        _stepsSinceOpened++;
         if (_hasReceived)
             _stepsSinceFirstPacket++;
         if (runner.IsConnecting)
@@ -106,25 +114,28 @@ internal sealed class PeerPresence(WorkerContext context, ReplicaHistory history
     {
         if (context.Peers.Count == 0)
             return false;
-        if (history.Step >= MaxOutageSteps || context.Now >= _openedAt + 2 * context.Options.Timeout)
+        TimeSpan elapsed = context.Now - _openedAt;
+        if (elapsed >= 2 * context.Options.Timeout)
             return false;
+        if (_stepsSinceOpened >= MaxOutageSteps && elapsed >= RoundTripsToConnect * (neighbors?.RoundTrip ?? TimeSpan.Zero))
+            return false;
+
+        // On a long path, a peer's heartbeats arrive many steps before its streams are open.
+        if (runner.Workers <= heartbeats.View.Alive.Count(peer => peer.IsTraining))
+            return true;
 
         // A peer that comes later may copy the anchor, which must then have this worker's progress.
         if (runner.Workers == 1)
-            return history.Step < Reconciler.FewSteps;
+            return _stepsSinceOpened < Reconciler.FewSteps;
 
         // A peer that is still joining has its streams, but drops all packets.
         if (_stepsSinceFirstPacket == 0)
             return true;
 
-        // Only a direct stream is known to be open, so routes through another worker get a few steps.
-        return !ReachesAllDirectly(neighbors) && _stepsSinceFirstPacket < Reconciler.FewSteps;
-    }
+        if (neighbors is not { ReachesSources: true })
+            return true;
 
-    private bool ReachesAllDirectly(INeighbors? neighbors)
-    {
-        if (neighbors is null)
-            return false;
-        return runner.Workers > context.Peers.Count && context.Peers.Ids.All(neighbors.SendsTo);
+        // The peers that have not been heard yet may never come.
+        return runner.Workers <= context.Peers.Count && _stepsSinceFirstPacket < Reconciler.FewSteps;
     }
 }

@@ -199,7 +199,8 @@ internal sealed class Publisher(
         status = status with { NewSteps = history.FillPacketLedger(_ledger, hasUpdates) };
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(_ledger)));
         PacketFormat.WriteStatus(ref writer, status with { Loss = live.Loss, IsFirstPacket = _sentTo != Neighbors }, _ledger);
-        _sentTo = Neighbors;
+        if (hasUpdates)
+            _sentTo = Neighbors;
         packet.Length = writer.Length;
         _overhead = Frame.HeaderSize + writer.Length;
     }

@@ -26,8 +26,8 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <summary>The time after which the state is written again. Otherwise, that of a long run would be deleted as unused.</summary>
     private static readonly TimeSpan RefreshEvery = TimeSpan.FromDays(1);
 
-    /// <summary>The time that the other machines need to learn from this one's rank server that the run starts.</summary>
-    private static readonly TimeSpan TimeToSpread = TimeSpan.FromSeconds(1);
+    /// <summary>The time between two checks whether the other machines have learned that the run starts.</summary>
+    private static readonly TimeSpan CheckEvery = TimeSpan.FromMilliseconds(50);
 
     private readonly JoinRequest _request;
     private readonly JoinState _saved;
@@ -37,6 +37,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     private readonly RunContacts _contacts;
     private readonly LeaseKeeper _leaseKeeper;
     private SocketHost? _rankServerHost;
+    private Admission? _admission;
     private bool _goesAlone;
     private bool _isGathering;
     private bool _relayHadModel;
@@ -154,8 +155,8 @@ internal sealed class JoinedRun : IAsyncDisposable
         if (ct.IsCancellationRequested || Stopped.IsCompleted)
             return;
         _leaseKeeper.Start();
-        if (_rankServerHost is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Token.Workers)
-            await Task.Delay(TimeToSpread, ct).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (_admission is not null && _request.Wait != TimeSpan.Zero && Names.Count < _request.Token.Workers)
+            await AwaitStartOfAllAsync(_admission, ct);
         await CloseRankServerAsync();
     }
 
@@ -244,9 +245,19 @@ internal sealed class JoinedRun : IAsyncDisposable
         _rankServerHost = new(_settings, RankServer.Name);
         bool isNew = _request.Invites && Names.Count == 0;
         var server = new RankServer(_settings, _rankServerHost, isNew, isGathering: _request.Invites);
-        server.Admission.Owner = _contacts.Machine;
+        _admission = server.Admission;
+        _admission.Owner = _contacts.Machine;
         WorkerAddress address = _local.Of(RankServer.Name, 0);
         WorkerListener.Open(_rankServerHost, address, _settings, server.Endpoint.Log, server.Endpoint.Connections.AcceptedAsync);
+    }
+
+    /// <summary>Keeps the rank server open until the other machines have learned from it that the run starts.</summary>
+    private async Task AwaitStartOfAllAsync(Admission admission, CancellationToken ct)
+    {
+        // A machine that is still waiting for further ranks must not hold the others up for long.
+        long began = _contacts.Time.GetTimestamp();
+        while (!admission.HaveAllStarted && !ct.IsCancellationRequested && _contacts.Time.GetElapsedTime(began) < 2 * Admission.LeaseTime)
+            await Task.Delay(CheckEvery, _contacts.Time, CancellationToken.None);
     }
 
     private ValueTask CloseRankServerAsync() => Interlocked.Exchange(ref _rankServerHost, null)?.DisposeAsync() ?? default;

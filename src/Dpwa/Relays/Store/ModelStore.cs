@@ -188,6 +188,7 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
 
         if (_wasFollowing && !_follower.IsIntact)
         {
+            _refresh.GapFound(endpoint.Now);
             Log.HasGap(_refresh.Pause.TotalSeconds);
             _wasFollowing = false;
         }

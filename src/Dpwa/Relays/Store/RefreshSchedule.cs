@@ -8,7 +8,7 @@ namespace Dpwa.Relays.Store;
 /// A download takes upload bandwidth from a worker, so a pause follows each one. While the broadcasts of sparse gossip keep the
 /// copy up to date, the pause is much longer. This class has no locks, clocks or I/O.
 /// </remarks>
-/// <param name="minPause">The least time between two downloads.</param>
+/// <param name="minPause">The least time between two downloads, except after a single gap.</param>
 internal sealed class RefreshSchedule(TimeSpan minPause)
 {
     /// <summary>The pause after a download, in its durations, so that downloads take at most a fifth of one worker's upload.</summary>
@@ -20,6 +20,10 @@ internal sealed class RefreshSchedule(TimeSpan minPause)
     private ModelOffer _lastSeen;
     private TimeSpan _changedAt;
     private TimeSpan _downloadedAt;
+    private TimeSpan _downloadTime;
+
+    /// <summary>The time before which a gap does not shorten the pause again.</summary>
+    private TimeSpan _hurriesAgainAt;
 
     /// <summary>The pause after the last download.</summary>
     public TimeSpan Pause { get; private set; }
@@ -27,7 +31,16 @@ internal sealed class RefreshSchedule(TimeSpan minPause)
     public void Downloaded(TimeSpan began, TimeSpan ended)
     {
         _downloadedAt = ended;
-        Pause = TimeSpan.FromTicks(Math.Max(minPause.Ticks, PauseAfterDownload * (ended - began).Ticks));
+        _downloadTime = ended - began;
+        Pause = TimeSpan.FromTicks(Math.Max(minPause.Ticks, PauseAfterDownload * _downloadTime.Ticks));
+    }
+
+    /// <summary>Waives the least pause after a gap, but not twice in a row. Workers that start apart often leave one gap.</summary>
+    public void GapFound(TimeSpan now)
+    {
+        if (now >= _hurriesAgainAt)
+            Pause = PauseAfterDownload * _downloadTime;
+        _hurriesAgainAt = now + 2 * minPause;
     }
 
     /// <summary>Notes the progress of the copy. Call it in each tick.</summary>

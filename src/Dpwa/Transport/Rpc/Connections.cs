@@ -36,6 +36,9 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
 
         /// <summary>The caller owns the connection, as for a stream.</summary>
         Exclusive,
+
+        /// <summary>The same, but it must not lead through a relay.</summary>
+        ExclusiveAndDirect,
     }
 
     public bool ConnectsAhead { get; set; }
@@ -73,14 +76,14 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
 
     /// <summary>
     /// Sends a request on a new connection that no other call uses, and that does not count towards the limit. The caller aborts the
-    /// connection and then disposes the response.
+    /// connection and then disposes the response. If <paramref name="isDirect"/>, no relay is tried.
     /// </summary>
-    public async ValueTask<ResponseLease> AskExclusivelyAsync<T>(PeerRecord peer, T request)
+    public async ValueTask<ResponseLease> AskExclusivelyAsync<T>(PeerRecord peer, T request, bool isDirect = false)
         where T : IMessage
     {
         try
         {
-            Link link = await ConnectAsync(peer, Purpose.Exclusive).ConfigureAwait(false);
+            Link link = await ConnectAsync(peer, isDirect ? Purpose.ExclusiveAndDirect : Purpose.Exclusive).ConfigureAwait(false);
             ResponseLease response = await AskOnAsync(link, peer, request).ConfigureAwait(false);
             if (response.Call is null)
                 link.Abort();
@@ -88,7 +91,9 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
         }
         catch (TransportException e)
         {
-            peer.IsUnreachable = true;
+            // A peer behind NAT is not unreachable as long as nobody has tried the relay.
+            if (!isDirect || peer.Route != PeerRoute.Relayed)
+                peer.IsUnreachable = true;
             return new ResponseLease(Call: null, e.Failure, e.InnerException);
         }
     }
@@ -390,8 +395,9 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
             try
             {
                 endpoint.Dispatcher.WaitUntilDispatched();
-                ValueTask<IDuplex> dialing =
-                    purpose == Purpose.Call ? endpoint.Dialer.CallAsync(peer, addresses) : endpoint.Dialer.ConnectAsync(peer, addresses);
+                ValueTask<IDuplex> dialing = purpose == Purpose.Call
+                    ? endpoint.Dialer.CallAsync(peer, addresses)
+                    : endpoint.Dialer.ConnectAsync(peer, addresses, isDirect: purpose == Purpose.ExclusiveAndDirect);
                 link = new Link(await dialing.ConfigureAwait(false), endpoint, peer.Id);
             }
             catch (Exception e)
@@ -404,7 +410,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
 
             if (purpose == Purpose.Spare)
                 link.Record = peer;
-            if (purpose != Purpose.Exclusive)
+            if (purpose is Purpose.Call or Purpose.Spare)
                 Keep(link, isSpare: purpose == Purpose.Spare);
             using (endpoint.Dispatcher.Continue())
                 opened.SetResult(link);

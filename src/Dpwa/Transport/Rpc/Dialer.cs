@@ -48,15 +48,18 @@ internal sealed class Dialer(WorkerContext context, IHost host)
     }
 
     /// <summary>Opens a connection. It may block the thread.</summary>
+    /// <param name="peer">The peer.</param>
+    /// <param name="addresses">Its addresses.</param>
+    /// <param name="isDirect">true to open no circuit. If the peer has never been reached, its route then becomes the relay.</param>
     /// <exception cref="TransportException">The peer cannot be reached. If a relay was tried, the failure is its.</exception>
-    public async ValueTask<IDuplex> ConnectAsync(PeerRecord peer, WorkerAddress[] addresses)
+    public async ValueTask<IDuplex> ConnectAsync(PeerRecord peer, WorkerAddress[] addresses, bool isDirect = false)
     {
         if (OnlyRoute is not null)
             return await OnlyRoute().ConfigureAwait(false);
 
         bool hasRelay = Relays?.ReachableSince is not null || peer.Route == PeerRoute.Relayed;
         TransportException? failed = null;
-        foreach (Attempt attempt in PlanAttempts(peer, addresses, hasRelay))
+        foreach (Attempt attempt in PlanAttempts(peer, addresses, hasRelay).Where(one => !isDirect || !one.IsRelayed))
         {
             try
             {
@@ -77,6 +80,8 @@ internal sealed class Dialer(WorkerContext context, IHost host)
             }
         }
 
+        if (isDirect && hasRelay && peer.Route == PeerRoute.None && !context.Peers.IsRelay(peer.Id))
+            peer.Route = PeerRoute.Relayed;
         throw failed!;
     }
 

@@ -30,8 +30,11 @@ internal sealed class Link : ICall, IDisposable
     /// <summary>The heartbeat that waits for the link to be idle.</summary>
     private (byte[] Message, bool ExpectsReply)? _heartbeat;
 
-    /// <summary>Whether an unacknowledged body may still fill the socket buffer, so that a heartbeat would not fit.</summary>
-    private bool _isDraining;
+    /// <summary>
+    /// The time until which an unacknowledged body may fill the socket buffer, so that a heartbeat would not fit. After the deadline of
+    /// its call, a heartbeat must find out whether the peer is still there.
+    /// </summary>
+    private TimeSpan _drainsUntil;
 
     /// <summary>The time until which offers yield to a request that the peer retries. Back-to-back offers would starve it.</summary>
     private TimeSpan _yieldsUntil;
@@ -209,7 +212,7 @@ internal sealed class Link : ICall, IDisposable
         };
         using (var encoded = EncodedMessage.Of(envelope, Endpoint.Owner, answer))
             Post(encoded.Bytes);
-        _isDraining = bodyLength > 0;
+        _drainsUntil = bodyLength > 0 ? Endpoint.Now + Endpoint.Deadline : default;
 
         // Resume the caller only now, so that it knows whether the peer's offer was accepted before it tries another peer.
         if (TryChangeState(LinkState.AnsweringInstead, LinkState.Answering))
@@ -299,7 +302,7 @@ internal sealed class Link : ICall, IDisposable
         }
 
         Memory<byte> content = Message.Begin(MessageChecks.ReadEnvelope(_envelope, Duplex));
-        _isDraining = false;
+        _drainsUntil = default;
         if (!content.IsEmpty && IsIdle)
             Watchdog.Start(2 * Endpoint.Options.Timeout);
         for (int have = 0; have < content.Length;)
@@ -443,7 +446,7 @@ internal sealed class Link : ICall, IDisposable
     {
         if (_heartbeat is not var (message, expectsReply))
             return;
-        if (!IsIdle || _isDraining)
+        if (!IsIdle || Endpoint.Now < _drainsUntil)
             return;
         _heartbeat = null;
         HeartbeatSentAt = Endpoint.Now;

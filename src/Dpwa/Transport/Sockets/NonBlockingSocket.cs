@@ -15,10 +15,6 @@ internal abstract class NonBlockingSocket : IDisposable
     /// <summary>The longest time for which a thread blocks before it checks the connection again.</summary>
     protected static readonly TimeSpan MaxPollTime = TimeSpan.FromSeconds(2);
 
-    // IPPROTO_TCP and TCP_CONGESTION on Linux.
-    private const int TcpProtocol = 6;
-    private const int TcpCongestion = 13;
-
     /// <summary>The number of bytes that a rejected peer may still send: the rest of a handshake, and a request.</summary>
     private const int LingerBytes = 64 * 1024;
 
@@ -44,8 +40,7 @@ internal abstract class NonBlockingSocket : IDisposable
         // Messages are either short or long. Waiting to combine small packets would only add latency.
         Set(SocketOptionLevel.Tcp, SocketOptionName.NoDelay, 1);
         KeepAlive();
-        if (OperatingSystem.IsLinux() && IsWithinHost())
-            SendUnpaced();
+        CongestionControl.Choose(socket, IsWithinHost());
     }
 
     public Socket Socket => _socket;
@@ -228,23 +223,6 @@ internal abstract class NonBlockingSocket : IDisposable
         try
         {
             _socket.SetSocketOption(level, name, value);
-        }
-        catch (SocketException)
-        {
-            // Not essential.
-        }
-    }
-
-    /// <summary>
-    /// Selects the congestion control Reno for connections within a host. Many systems use BBR, which limits the speed
-    /// to what it has measured. Within a host it measures only how busy the cores are, and its timers cost a fifth of
-    /// the throughput. Every Linux system supports Reno.
-    /// </summary>
-    private void SendUnpaced()
-    {
-        try
-        {
-            _socket.SetRawSocketOption(TcpProtocol, TcpCongestion, "reno"u8);
         }
         catch (SocketException)
         {

@@ -19,6 +19,8 @@ internal sealed class TcpDuplex(NonBlockingSocket socket, string remote) : IDupl
 
     public ulong Source => socket.Source;
 
+    public double PacketLoss => CongestionControl.PacketLossOf(socket.Socket);
+
     public void Post(ReadOnlySpan<byte> message)
     {
         socket.Establish();

@@ -45,6 +45,8 @@ internal sealed class TlsDuplex : IDuplex
 
     public ulong Source => _socket.Source;
 
+    public double PacketLoss => CongestionControl.PacketLossOf(_socket.Socket);
+
     public HandshakeStage Stage
     {
         get

@@ -6,12 +6,20 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Streams;
 
-/// <summary>Processes an intact frame. Returns how long its receipt must be held back, to slow the sender down.</summary>
-internal delegate TimeSpan FrameHandler(FrameKind kind, ReadOnlySpan<byte> content);
+/// <summary>Processes an intact frame.</summary>
+internal delegate void FrameHandler(FrameKind kind, ReadOnlySpan<byte> content);
 
 /// <summary>The receiving end of a stream. It confirms each frame once that has been processed.</summary>
-internal sealed class FrameReceiver(WorkerContext context, Upload upload, IDuplex duplex, FrameHandler handle)
+/// <param name="context">This side.</param>
+/// <param name="upload">Counts the receipts.</param>
+/// <param name="duplex">The connection.</param>
+/// <param name="handle">Called with each frame.</param>
+/// <param name="backlog">Returns how far the workers to which this side forwards the sender's broadcasts are behind.</param>
+internal sealed class FrameReceiver(WorkerContext context, Upload upload, IDuplex duplex, FrameHandler handle, Func<TimeSpan> backlog)
 {
+    /// <summary>The time after which a backlog is estimated again. The first estimates of a stream are far too high.</summary>
+    private static readonly TimeSpan CheckEvery = TimeSpan.FromMilliseconds(50);
+
     private readonly byte[] _header = new byte[Frame.HeaderSize];
     private TimeSpan _answeredAt = context.Now;
 
@@ -24,7 +32,6 @@ internal sealed class FrameReceiver(WorkerContext context, Upload upload, IDuple
             if (!Frame.TryReadHeader(_header, out FrameKind kind, out int length))
                 return false;
             byte[] content = ArrayPool<byte>.Shared.Rent(length);
-            TimeSpan delay;
             try
             {
                 if (!await TryFillAsync(content.AsMemory(0, length), watchdog).ConfigureAwait(false))
@@ -32,19 +39,32 @@ internal sealed class FrameReceiver(WorkerContext context, Upload upload, IDuple
                 if (!Frame.IsIntact(_header, content.AsSpan(0, length)))
                     return false;
                 watchdog.Stop();
-                delay = handle(kind, content.AsSpan(0, length));
+                handle(kind, content.AsSpan(0, length));
             }
             finally
             {
                 ArrayPool<byte>.Shared.Return(content);
             }
 
-            if (delay > TimeSpan.Zero)
-                await context.PauseAsync(delay).ConfigureAwait(false);
+            if (kind == FrameKind.Broadcast)
+                await AwaitBacklogAsync().ConfigureAwait(false);
             Answer(Frame.Receipt);
         }
 
         return true;
+    }
+
+    /// <summary>Holds the receipt back, so that the sender takes its slowest receiver for its own link, and slows down.</summary>
+    private async ValueTask AwaitBacklogAsync()
+    {
+        // The packets of other senders must not prolong the wait, so it can only become shorter.
+        for (TimeSpan left = backlog(); left > TimeSpan.Zero && !context.IsClosing;)
+        {
+            TimeSpan pause = left < CheckEvery ? left : CheckEvery;
+            await context.PauseAsync(pause).ConfigureAwait(false);
+            left = TimeSpan.FromTicks(Math.Min((left - pause).Ticks, backlog().Ticks));
+            ShowProgress();
+        }
     }
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]
@@ -60,11 +80,17 @@ internal sealed class FrameReceiver(WorkerContext context, Upload upload, IDuple
             memory = memory[count..];
 
             // The sender cannot see its bytes leave the network's buffers, and would take a long frame for a stall.
-            if (!memory.IsEmpty && context.Now > _answeredAt + context.Options.Timeout / 2)
-                Answer(Frame.Progress);
+            if (!memory.IsEmpty)
+                ShowProgress();
         }
 
         return true;
+    }
+
+    private void ShowProgress()
+    {
+        if (context.Now > _answeredAt + context.Options.Timeout / 2)
+            Answer(Frame.Progress);
     }
 
     private void Answer(byte signal)

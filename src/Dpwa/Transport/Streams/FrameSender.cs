@@ -9,6 +9,9 @@ namespace Dpwa.Transport.Streams;
 /// <summary>The sending end of a stream. It sends the batches of an <see cref="Outbox"/>, and waits for their receipts.</summary>
 internal sealed class FrameSender(WorkerContext context, Upload upload, IDuplex duplex, PeerRecord peer, Outbox outbox)
 {
+    /// <summary>The bytes that a forwarder must accept at once, whatever its backlog.</summary>
+    private const int MaxBurstBytes = Frame.MaxContent / 4;
+
     private readonly Alarm _alarm = new(context);
     private readonly List<Frame> _batch = [];
     private readonly byte[] _receipts = new byte[64];
@@ -16,6 +19,9 @@ internal sealed class FrameSender(WorkerContext context, Upload upload, IDuplex 
 
     /// <summary>The time at which the stream was opened.</summary>
     public TimeSpan Since { get; } = context.Now;
+
+    /// <inheritdoc cref="IDuplex.PacketLoss"/>
+    public double PacketLoss => duplex.PacketLoss;
 
     /// <summary>Says that the outbox has a new frame.</summary>
     public void Wake() => _alarm.Ring();
@@ -43,6 +49,7 @@ internal sealed class FrameSender(WorkerContext context, Upload upload, IDuplex 
 
             if (_batch.Count == 0)
                 _batch.Add(Frame.Of(FrameKind.KeepAlive, [], [], context.Now));
+            MarkBursts();
             bool isDelivered = await TrySendBatchAsync(watchdog).ConfigureAwait(false);
             _batch.ForEach(static frame => frame.Dispose());
             _batch.Clear();
@@ -50,6 +57,21 @@ internal sealed class FrameSender(WorkerContext context, Upload upload, IDuplex 
                 return;
             outbox.Delivered(context.Now);
             keepAliveAt = context.Now + context.Options.Timeout;
+        }
+    }
+
+    /// <summary>Joins consecutive broadcasts into bursts, so that a forwarder delays the batch only once.</summary>
+    /// <remarks>A delay for each frame would add up, and let only one pass in each round trip, however small it is.</remarks>
+    private void MarkBursts()
+    {
+        long bytes = 0;
+        for (int i = 0; i + 1 < _batch.Count; i++)
+        {
+            bytes += _batch[i].Length;
+            if (_batch[i].Kind == FrameKind.Broadcast && _batch[i + 1].Kind == FrameKind.Broadcast && bytes < MaxBurstBytes)
+                _batch[i].WriteHeader(FrameKind.Burst);
+            else
+                bytes = 0;
         }
     }
 

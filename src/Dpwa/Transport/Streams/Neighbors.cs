@@ -8,12 +8,14 @@ namespace Dpwa.Transport.Streams;
 
 /// <summary>The peers that this worker has streams to or from. It queues packets for them, and routes and paces the broadcasts.</summary>
 /// <remarks>
-/// A relay is a neighbor too. It forwards the broadcasts of those peers whose streams lead through it anyway. These streams stay open:
-/// they prove that the peer belongs to the run, and carry the packets for one receiver.
 /// <para>
 /// Not all workers can reach each other. Each therefore sends its neighbors its <see cref="Routes"/>: the workers that it
-/// hears itself, and those whose broadcasts it wants that neighbor to forward. The method and the threads of the streams call
-/// this class under one lock. It only queues frames, which a <see cref="FrameSender"/> then sends.
+/// hears itself, and those whose broadcasts it wants that neighbor to forward. A relay is such a neighbor too.
+/// </para>
+/// <para>
+/// Broadcasts go at the pace of the slowest <i>comparable</i> receiver, whose link has at least a third of the median bandwidth. Only
+/// the others lose packets. The method and the threads of the streams call this class under one lock. It only queues frames, which a
+/// <see cref="FrameSender"/> then sends.
 /// </para>
 /// </remarks>
 internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwner owner) : INeighbors
@@ -24,6 +26,9 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
     /// <summary>The lower limit of that time, for very short steps.</summary>
     private static readonly TimeSpan MinQueueTimeout = TimeSpan.FromMilliseconds(250);
 
+    /// <summary>The factor by which one peer may slow the broadcasts for all down.</summary>
+    private const int MaxSlowdown = 3;
+
     private readonly Lock _lock = new();
 
     /// <summary>Sorted, so that every choice among them is repeatable.</summary>
@@ -33,23 +38,56 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
     private ushort _sequence = (ushort)context.Nonce(count: 0);
     private volatile int _sources;
 
-    /// <summary>Whether the method has sent a packet to one peer, so that the peers' own streams must pace it.</summary>
-    private bool _sendsToOne;
+    /// <summary>The streams that one decision is about. The list is reused, so that a step allocates nothing.</summary>
+    private readonly List<Neighbor> _hops = [];
 
     public int Sources => _sources;
 
+    public bool ReachesSources
+    {
+        get
+        {
+            lock (_lock)
+            {
+                IEnumerable<ulong> direct = _all.Keys.Where(IsDirectSource);
+                return direct.Concat(_all.Values.SelectMany(neighbor => neighbor.Told?.Wanted ?? [])).All(Reaches);
+            }
+        }
+    }
+
+    public TimeSpan RoundTrip { get; private set; }
+
+    public double PacketLoss
+    {
+        get
+        {
+            lock (_lock)
+                return _all.Values.Select(neighbor => neighbor.Sender?.PacketLoss ?? 0).DefaultIfEmpty().Max();
+        }
+    }
+
     public long BytesForwarded { get; private set; }
 
-    /// <summary>The relay, if there is a stream to it.</summary>
-    private Neighbor? Relay => _all.GetValueOrDefault(context.Peers.Relay?.Record.Id ?? 0) is { Sender: not null } relay ? relay : null;
+    /// <summary>The routes that the relay has sent; none unless there is a stream from it.</summary>
+    public Routes RoutesOfRelay
+    {
+        get
+        {
+            lock (_lock)
+                return Relay?.Routes ?? Routes.None;
+        }
+    }
+
+    /// <summary>The relay; null if there has never been a stream to or from it.</summary>
+    private Neighbor? Relay => _all.GetValueOrDefault(context.Peers.Relay?.Record.Id ?? 0);
 
     public double UsualRate()
     {
         lock (_lock)
         {
             Span<double> rates = stackalloc double[_all.Count];
-            int count = ReadRates(rates);
-            return count * SendingRate.BudgetForAll(rates[..count]);
+            rates = SortedBandwidths(rates);
+            return rates.IsEmpty ? 0 : rates.Length * rates[rates.Length / 2];
         }
     }
 
@@ -58,14 +96,13 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
         lock (_lock)
         {
             Span<double> rates = stackalloc double[_all.Count];
-            int count = ReadRates(rates);
-            if (count == 0)
+            rates = SortedBandwidths(rates);
+            if (rates.IsEmpty)
                 return 0;
-            rates[..count].Sort();
 
             // A broadcast uses all streams at once, so n streams on one link are between 1 and n times as fast as the slowest of
             // them. A faster stream does not use that link, because its peer is on this machine, for example.
-            int sharing = count;
+            int sharing = rates.Length;
             while (rates[sharing - 1] > sharing * rates[0])
                 sharing--;
             return sharing * rates[0];
@@ -75,10 +112,19 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
     public bool IsSending(TimeSpan queuedAt)
     {
         lock (_lock)
-            return context.Now < queuedAt + _queueTimeout / 2 && !_all.Values.All(neighbor => neighbor.Outbox.IsEmpty);
+        {
+            TimeSpan overdueAt = queuedAt + _queueTimeout / 2 + SendingRate.RoundTrips * RoundTrip;
+            return context.Now < overdueAt && !_all.Values.All(neighbor => neighbor.Outbox.IsEmpty);
+        }
     }
 
     public bool SendsTo(ulong peer) => StateOf(peer).SendsSince is not null;
+
+    public bool Reaches(ulong peer)
+    {
+        lock (_lock)
+            return SendsTo(peer) || _all.Values.Any(neighbor => neighbor.Sender is not null && neighbor.Routes.Subscribers.Contains(peer));
+    }
 
     /// <summary>Returns since when there is a stream to a peer, or null, and whether there is one from it.</summary>
     public (TimeSpan? SendsSince, bool Receives) StateOf(ulong peer)
@@ -125,13 +171,12 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
     }
 
     /// <summary>Counts a new stream from a peer.</summary>
-    public void BeginReceiving(ulong peer, bool isRelayed)
+    public void BeginReceiving(ulong peer)
     {
         lock (_lock)
         {
             Neighbor neighbor = Get(peer);
             neighbor.Receivers++;
-            neighbor.IsRelayed = isRelayed;
             if (neighbor.Receivers > 1)
                 return;
             if (!context.Peers.IsRelay(peer))
@@ -162,24 +207,28 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
             Get(peer).Routes = routes;
     }
 
-    /// <summary>Asks the first neighbor that can to forward each worker that this one does not hear, and tells all what it hears.</summary>
-    public void UpdateRoutes()
+    /// <summary>Says whom this worker hears, and asks a neighbor, preferably the relay, to forward each of the others.</summary>
+    public void UpdateRoutes(RelayedPeers? relayed)
     {
         lock (_lock)
         {
-            IEnumerable<ulong> sources = _all.Keys.Where(id => _all[id].Receivers > 0 && !context.Peers.IsRelay(id));
-            ulong[] relayed = [.. sources.Where(id => _all[id].IsRelayed).Intersect(Relay?.Routes.Heard ?? [])];
-            ulong[] heard = [.. sources.Except(relayed).Take(GossipMethods.MaxOneWayWorkers)];
-            HashSet<ulong> routed = [.. heard, .. relayed, context.Id];
-            foreach ((ulong id, Neighbor neighbor) in _all.Where(peer => peer.Value.Sender is not null))
+            ulong[] heard = [.. _all.Keys.Where(IsDirectSource).Take(GossipMethods.MaxOneWayWorkers)];
+            byte[][] headers = [.. heard.Select(id => _all[id].Routes.Header)];
+            if (Array.TrueForAll(headers, header => header is []))
+                headers = [];
+
+            HashSet<ulong> routed = [.. heard, context.Id];
+            if (relayed is not null && Relay is { Sender: not null } relay)
+                SendRoutes(relay, new Routes(Heard: [], Claim(relayed.Admitted, routed)) { Header = relayed.OwnHeader });
+            foreach ((ulong id, Neighbor neighbor) in _all.Where(peer => peer.Value.Sender is not null && peer.Value != Relay))
             {
-                if (neighbor == Relay)
-                    SendRoutes(neighbor, new(Heard: [], Wanted: relayed));
-                else
-                    SendRoutes(neighbor, new(heard, RouteThrough(neighbor, routed), UsesRelay: relayed.Contains(id)));
+                ulong[] subscribers = [.. _all.Keys.Where(other => _all[other].Wants(id)).Take(GossipMethods.MaxOneWayWorkers)];
+                ulong[] wanted = Claim(neighbor.Routes.Heard, routed);
+                SendRoutes(neighbor, new Routes(heard, wanted) { Subscribers = subscribers, HeardHeaders = headers });
             }
 
             _sources = routed.Count - 1;
+            RoundTrip = TimeSpan.FromSeconds(FindOwnHops().Select(RoundTripThrough).DefaultIfEmpty().Max());
         }
     }
 
@@ -189,60 +238,60 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
         {
             _sequence++;
             ReadOnlySpan<byte> sequence = [(byte)_sequence, (byte)(_sequence >> 8)];
-            bool needsRelay = owner.Method == GossipMethods.Sparse && context.Peers.Relay is { Keeps: true };
-            for (int i = 0; i < _all.Count; i++)
-            {
-                Neighbor? neighbor = _all.GetValueAtIndex(i);
-                Neighbor? hop = NextHopTo(neighbor);
-                if (hop == neighbor)
-                    Queue(neighbor, FrameKind.Broadcast, sequence, packet);
-                else
-                    needsRelay |= hop is not null;
-            }
 
             // A worker without peers publishes no weights, so its ledger would mislead the relay.
-            if (needsRelay && _sources > 0 && Relay is { } relay)
-                Queue(relay, FrameKind.Broadcast, sequence, packet);
+            bool needsRelay = _sources > 0 && (context.Peers.Relay is { Keeps: true } || CountBehindRelay() > 0);
+            for (int i = 0; i < _all.Count; i++)
+            {
+                Neighbor neighbor = _all.GetValueAtIndex(i);
+                if (neighbor != Relay || needsRelay)
+                    Queue(neighbor, FrameKind.Broadcast, sequence, packet);
+            }
         }
     }
 
     public void Send(ulong peer, ReadOnlySpan<byte> packet)
     {
         lock (_lock)
-        {
-            _sendsToOne = true;
             Queue(Get(peer), FrameKind.Direct, [], packet);
+    }
+
+    /// <summary>Queues a neighbor's broadcast for those that have asked for it.</summary>
+    public void Forward(ulong origin, ReadOnlySpan<byte> broadcast)
+    {
+        lock (_lock)
+        {
+            List<Neighbor> subscribers = FindSubscribers(origin);
+            if (subscribers.Count == 0)
+                return;
+
+            // All queues share one frame. In a relay, a copy for each of them would make the memory grow with the pairs of workers.
+            ReadOnlySpan<byte> prefix = MemoryMarshal.AsBytes(new ReadOnlySpan<ulong>(in origin));
+            using var frame = Frame.Of(FrameKind.Forwarded, prefix, broadcast, context.Now);
+            double comparable = LeastComparableBandwidth(subscribers);
+            foreach (Neighbor subscriber in subscribers)
+            {
+                Queue(subscriber, frame.Share(), keepsOld: BandwidthOf(subscriber) >= comparable);
+                BytesForwarded += broadcast.Length;
+            }
         }
     }
 
-    /// <summary>
-    /// Queues a neighbor's broadcast for those that have asked for it. Returns the time that most of them will need for their backlog.
-    /// </summary>
-    public TimeSpan Forward(ulong origin, ReadOnlySpan<byte> broadcast)
+    /// <summary>Returns how far the slowest comparable worker to which a neighbor's broadcasts are forwarded is behind.</summary>
+    public TimeSpan BacklogOf(ulong origin)
     {
-        // All queues share one frame. In a relay, a copy for each of them would make the memory grow with the pairs of workers.
-        Frame? frame = null;
         lock (_lock)
         {
-            Span<double> backlogs = stackalloc double[_all.Count];
-            int count = 0;
-            for (int i = 0; i < _all.Count; i++)
+            List<Neighbor> subscribers = FindSubscribers(origin);
+            double comparable = LeastComparableBandwidth(subscribers);
+            double seconds = 0;
+            foreach (Neighbor subscriber in subscribers)
             {
-                Neighbor neighbor = _all.GetValueAtIndex(i);
-                if (neighbor.Sender is null || !neighbor.Routes.Wanted.Contains(origin))
-                    continue;
-                frame ??= Frame.Of(FrameKind.Forwarded, MemoryMarshal.AsBytes(new ReadOnlySpan<ulong>(in origin)), broadcast, context.Now);
-                Queue(neighbor, frame.Value.Share());
-                BytesForwarded += broadcast.Length;
-                backlogs[count++] = neighbor.Outbox.Backlog(context.Now);
+                if (BandwidthOf(subscriber) >= comparable)
+                    seconds = Math.Max(seconds, subscriber.Outbox.Excess(context.Now));
             }
 
-            frame?.Dispose();
-            if (count == 0)
-                return TimeSpan.Zero;
-            backlogs[..count].Sort();
-            double median = backlogs[(count - 1) / 2];
-            return TimeSpan.FromSeconds(Math.Min(median, context.Options.Timeout.TotalSeconds));
+            return TimeSpan.FromSeconds(seconds);
         }
     }
 
@@ -251,75 +300,104 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
         lock (_lock)
         {
             _queueTimeout = MaxWaitingIntervals * interval > MinQueueTimeout ? MaxWaitingIntervals * interval : MinQueueTimeout;
-            Span<double> budgets = stackalloc double[_all.Count];
-            double? ofRelay = null;
-            int count = 0;
-            for (int i = 0; i < _all.Count; i++)
+            List<Neighbor> hops = FindOwnHops();
+            double comparable = LeastComparableBandwidth(hops);
+            double least = double.MaxValue;
+            foreach (Neighbor hop in hops)
             {
-                if (NextHopTo(_all.GetValueAtIndex(i)) is not { } hop)
-                    continue;
-                if (hop == Relay)
-                {
-                    // Several peers may be behind the relay. Ask its stream only once, because each call advances the estimates.
-                    ofRelay ??= BudgetOf(hop);
-                    budgets[count++] = ofRelay.Value;
-                }
-                else
-                {
-                    budgets[count++] = BudgetOf(hop);
-                }
+                // Each call advances the stream's estimates, so it is made for slow streams too.
+                double budget = hop.Outbox.Budget(context.Now, interval) / hop.Origins;
+                if (BandwidthOf(hop) >= comparable)
+                    least = Math.Min(least, budget);
             }
 
-            return SendingRate.BudgetForAll(budgets[..count]);
+            return least < double.MaxValue ? least : 0;
         }
-
-        // This worker's packets share a stream with those that it forwards.
-        double BudgetOf(Neighbor hop) => hop.Outbox.Budget(context.Now, interval) / (1 + hop.Routes.Wanted.Length);
     }
 
-    /// <summary>Writes the bytes per second of each stream that carries broadcasts, and returns the number of these streams.</summary>
-    private int ReadRates(Span<double> rates)
+    /// <summary>Returns a third of the median bandwidth of some streams. The relay counts once for each peer behind it.</summary>
+    /// <remarks>Of two, the median is the faster one, so that a single peer can be left behind.</remarks>
+    private double LeastComparableBandwidth(List<Neighbor> hops)
     {
+        int behindRelay = CountBehindRelay();
+        Span<double> bandwidths = stackalloc double[hops.Count + behindRelay];
         int count = 0;
-        bool usesRelay = false;
+        foreach (Neighbor hop in hops)
+        {
+            int receivers = hop == Relay ? behindRelay : 1;
+            bandwidths.Slice(count, receivers).Fill(BandwidthOf(hop));
+            count += receivers;
+        }
+
+        bandwidths[..count].Sort();
+        return count == 0 ? 0 : bandwidths[count / 2] / MaxSlowdown;
+    }
+
+    /// <summary>Returns the bytes per second that a stream could carry for each worker whose packets it carries.</summary>
+    private double BandwidthOf(Neighbor hop) => hop.Outbox.Bandwidth(context.Now) / hop.Origins;
+
+    /// <summary>The relay's stream to a peer is assumed to be as long as this worker's to the relay.</summary>
+    private double RoundTripThrough(Neighbor hop) => hop.Outbox.ShortestRoundTrip * (hop == Relay ? 2 : 1);
+
+    /// <summary>Returns the bandwidths of the streams that carry this worker's broadcasts to peers, in some memory.</summary>
+    private Span<double> SortedBandwidths(Span<double> memory)
+    {
+        List<Neighbor> hops = FindOwnHops();
+        Span<double> bandwidths = memory[..hops.Count];
+        for (int i = 0; i < hops.Count; i++)
+            bandwidths[i] = hops[i].Outbox.Bandwidth(context.Now);
+        bandwidths.Sort();
+        return bandwidths;
+    }
+
+    /// <summary>Returns the neighbors through which this worker's broadcasts reach peers, in the reused list.</summary>
+    private List<Neighbor> FindOwnHops()
+    {
+        _hops.Clear();
         for (int i = 0; i < _all.Count; i++)
         {
-            if (NextHopTo(_all.GetValueAtIndex(i)) is not { } hop)
-                continue;
+            Neighbor neighbor = _all.GetValueAtIndex(i);
+            if (neighbor.Sender is not null && (neighbor != Relay || CountBehindRelay() > 0))
+                _hops.Add(neighbor);
+        }
 
-            // All peers behind the relay share one stream, which counts once.
-            if (hop == Relay && usesRelay)
-                continue;
-            usesRelay |= hop == Relay;
-            rates[count++] = hop.Outbox.BytesPerSecond(context.Now);
+        return _hops;
+    }
+
+    /// <summary>Returns the neighbors that want a worker's broadcasts. The list is valid until the next search.</summary>
+    private List<Neighbor> FindSubscribers(ulong origin)
+    {
+        _hops.Clear();
+        for (int i = 0; i < _all.Count; i++)
+        {
+            if (_all.GetValueAtIndex(i).Wants(origin))
+                _hops.Add(_all.GetValueAtIndex(i));
+        }
+
+        return _hops;
+    }
+
+    /// <summary>Returns the number of peers that are connected to the relay, and to which this worker has no stream of its own.</summary>
+    private int CountBehindRelay()
+    {
+        int count = 0;
+        foreach (ulong worker in Relay?.Routes.Heard ?? [])
+        {
+            if (worker != context.Id && !SendsTo(worker))
+                count++;
         }
 
         return count;
     }
 
-    /// <summary>Returns the neighbor that carries the broadcasts for a worker: itself or the relay. Otherwise, it returns null.</summary>
-    private Neighbor? NextHopTo(Neighbor neighbor)
-    {
-        if (neighbor.Sender is null || neighbor == Relay)
-            return null;
-        if (neighbor.Routes.UsesRelay && !_sendsToOne)
-            return Relay ?? neighbor;
-        return neighbor;
-    }
+    private bool IsDirectSource(ulong peer) => _all[peer].Receivers > 0 && !context.Peers.IsRelay(peer);
 
-    /// <summary>Returns the workers that a neighbor hears and that have no route yet, and adds them to those that have one.</summary>
-    private ulong[] RouteThrough(Neighbor neighbor, HashSet<ulong> routed)
+    /// <summary>Returns the known workers among some that have no route yet, and adds them to those that have one.</summary>
+    private ulong[] Claim(IEnumerable<ulong> offered, HashSet<ulong> routed)
     {
-        List<ulong> wanted = [];
-        foreach (ulong worker in neighbor.Routes.Heard)
-        {
-            if (context.Peers.Find(worker) is null)
-                continue;
-            if (routed.Add(worker))
-                wanted.Add(worker);
-        }
-
-        return [.. wanted];
+        ulong[] wanted = [.. offered.Except(routed).Where(worker => context.Peers.Find(worker) is not null)];
+        routed.UnionWith(wanted);
+        return wanted;
     }
 
     private Neighbor Get(ulong peer)
@@ -339,9 +417,9 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
             Queue(neighbor, Frame.Of(kind, head, body, context.Now));
     }
 
-    private void Queue(Neighbor neighbor, Frame frame)
+    private void Queue(Neighbor neighbor, Frame frame, bool keepsOld = false)
     {
-        neighbor.Outbox.Add(frame, _queueTimeout, owner.MaxQueuedBytes);
+        neighbor.Outbox.Add(frame, _queueTimeout, owner.MaxQueuedBytes, keepsOld);
         neighbor.Sender!.Wake();
     }
 
@@ -363,13 +441,15 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
         /// <summary>The number of streams from the peer. There are two for a moment if both workers have opened one.</summary>
         public int Receivers { get; set; }
 
-        /// <summary>Whether the newest stream from the peer leads through a relay.</summary>
-        public bool IsRelayed { get; set; }
-
         /// <summary>The routes that the peer has sent.</summary>
         public Routes Routes { get; set; } = Routes.None;
 
         /// <summary>The routes that the current stream has sent to the peer.</summary>
         public Routes? Told { get; set; }
+
+        /// <summary>The number of workers whose packets share the stream to the peer: this one, and those that it forwards.</summary>
+        public int Origins => 1 + Routes.Wanted.Length;
+
+        public bool Wants(ulong origin) => Sender is not null && Routes.Wanted.Contains(origin);
     }
 }

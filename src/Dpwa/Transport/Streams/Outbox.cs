@@ -26,24 +26,38 @@ internal sealed class Outbox
         }
     }
 
-    /// <inheritdoc cref="SendingRate.BytesPerSecond"/>
-    public double BytesPerSecond(TimeSpan now)
+    /// <inheritdoc cref="SendingRate.ShortestRoundTrip"/>
+    public double ShortestRoundTrip
     {
-        lock (_lock)
-            return _rate.BytesPerSecond(now);
+        get
+        {
+            lock (_lock)
+                return _rate.ShortestRoundTrip;
+        }
     }
 
-    /// <summary>Queues a frame, and drops those that have waited for longer than a timeout and two round trips, or do not fit.</summary>
-    public void Add(Frame frame, TimeSpan queueTimeout, long maxBytes = long.MaxValue)
+    /// <inheritdoc cref="SendingRate.Bandwidth"/>
+    public double Bandwidth(TimeSpan now)
+    {
+        lock (_lock)
+            return _rate.Bandwidth(now);
+    }
+
+    /// <summary>Queues a frame, and drops those that have waited for too long, or do not fit.</summary>
+    /// <param name="frame">The frame.</param>
+    /// <param name="queueTimeout">The time for which a frame may wait, in addition to what the distance explains.</param>
+    /// <param name="maxBytes">The size of the queue beyond which the oldest frames are dropped.</param>
+    /// <param name="keepsOld">true not to drop frames for their age, because their sender waits for this queue.</param>
+    public void Add(Frame frame, TimeSpan queueTimeout, long maxBytes = long.MaxValue, bool keepsOld = false)
     {
         lock (_lock)
         {
-            queueTimeout += TimeSpan.FromSeconds(2 * _rate.RoundTrip);
-            while (_frames.TryPeek(out Frame oldest) && (frame.QueuedAt - oldest.QueuedAt > queueTimeout || _queuedBytes > maxBytes))
+            _queueTimeout = queueTimeout + TimeSpan.FromSeconds(2 * _rate.RoundTrip + _rate.InFlight);
+            TimeSpan expired = keepsOld ? TimeSpan.MinValue : frame.QueuedAt - _queueTimeout;
+            while (_frames.TryPeek(out Frame oldest) && (oldest.QueuedAt < expired || _queuedBytes > maxBytes))
                 Dequeue().Dispose();
             _frames.Enqueue(frame);
             _queuedBytes += frame.Length;
-            _queueTimeout = queueTimeout;
         }
     }
 
@@ -98,11 +112,11 @@ internal sealed class Outbox
         }
     }
 
-    /// <summary>Returns the seconds that the peer will need for the frames so far.</summary>
-    public double Backlog(TimeSpan now)
+    /// <summary>Returns the seconds that the peer will need for the frames so far, beyond those that keep its link busy.</summary>
+    public double Excess(TimeSpan now)
     {
         lock (_lock)
-            return _rate.Backlog(now, _queuedBytes);
+            return Math.Max(0, _rate.Backlog(now, _queuedBytes) - _rate.InFlight);
     }
 
     /// <summary>Returns the size of the next packet; see <see cref="SendingRate.Budget"/>.</summary>

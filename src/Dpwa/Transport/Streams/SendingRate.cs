@@ -14,7 +14,7 @@ internal sealed class SendingRate
     public const double UsualUtilization = 1 - 0.5 / (RoundTrips + 1);
 
     /// <summary>The backlog to aim for, in round trips. Each batch leaves the link idle for one.</summary>
-    private const int RoundTrips = 4;
+    public const int RoundTrips = 4;
 
     /// <summary>The backlog to aim for after a packet, in intervals between two packets.</summary>
     private const double MaxIntervals = 1.25;
@@ -34,12 +34,20 @@ internal sealed class SendingRate
     /// <summary>The decay of a longer round trip, which our own queue may have caused, and of the longest interval.</summary>
     private const double SlowDecay = 0.97;
 
+    /// <summary>The weight of earlier batches in the bandwidth. With packet loss, each connection is the slow one now and then.</summary>
+    private const double BandwidthDecay = 0.98;
+
+    /// <summary>The least share of a batch's time that counts as its transmission, because no clock resolves less.</summary>
+    private const double MinTransmission = 1.0 / 16;
+
     private (long Bytes, TimeSpan Began) _batch;
 
     /// <summary>The decaying sums over the confirmed batches. Their quotient is the rate.</summary>
     private (double Bytes, double Seconds) _delivered;
 
-    private double _shortestRoundTrip = double.MaxValue;
+    /// <summary>The same over a longer time, and without the round trips. Their quotient is the bandwidth.</summary>
+    private (double Bytes, double Seconds) _transmitted;
+
     private double _lateness;
 
     /// <summary>The longest recent interval in seconds. On a very slow link, a packet waits for several steps.</summary>
@@ -48,16 +56,14 @@ internal sealed class SendingRate
     /// <summary>The seconds of the recent round trips.</summary>
     public double RoundTrip { get; private set; }
 
+    /// <summary>The seconds of the shortest round trip, which is due to the distance alone; 0 before the first.</summary>
+    public double ShortestRoundTrip { get; private set; }
+
+    /// <summary>The seconds of backlog that only keep a link of this length busy.</summary>
+    public double InFlight => RoundTrips * ShortestRoundTrip;
+
     /// <summary>Whether a batch waits for its receipt.</summary>
     public bool IsBusy => _batch.Bytes > 0;
-
-    /// <summary>Returns the budget of a packet for all peers from that of each: the median. It sorts them.</summary>
-    /// <remarks>So a single slow peer does not slow the others down, but two equal sites follow the link between them.</remarks>
-    public static double BudgetForAll(Span<double> budgets)
-    {
-        budgets.Sort();
-        return budgets.IsEmpty ? 0 : budgets[budgets.Length / 2];
-    }
 
     /// <summary>Records the start of a batch.</summary>
     public void Sent(long bytes, TimeSpan now) => _batch = (bytes, now);
@@ -71,6 +77,8 @@ internal sealed class SendingRate
         if (bytes == 0 || seconds <= 0)
             return;
         UpdateRoundTrip(seconds);
+        double transmission = Math.Max(seconds - ShortestRoundTrip, MinTransmission * seconds);
+        _transmitted = (BandwidthDecay * _transmitted.Bytes + bytes, BandwidthDecay * _transmitted.Seconds + transmission);
 
         // A small batch that leaves the link idle shows only a lower bound of the rate.
         bool isSmall = seconds < _interval / 2 && bytes < (1 - Decay) * _delivered.Bytes / 2;
@@ -82,15 +90,11 @@ internal sealed class SendingRate
     public void Abandon() => _batch.Bytes = 0;
 
     /// <summary>Returns the bytes per second while the stream is busy; 0 if that is unknown. An overdue batch already lowers it.</summary>
-    public double BytesPerSecond(TimeSpan now)
-    {
-        if (_delivered.Bytes == 0)
-            return 0;
-        double elapsed = _batch.Bytes > 0 ? Math.Max(0, (now - _batch.Began).TotalSeconds - RoundTrip) : 0;
-        double confirmedRate = _delivered.Bytes / _delivered.Seconds;
-        double rateIfConfirmedNow = (_delivered.Bytes + _batch.Bytes) / (_delivered.Seconds + elapsed);
-        return Math.Min(confirmedRate, rateIfConfirmedNow);
-    }
+    public double BytesPerSecond(TimeSpan now) => RateOf(_delivered, now);
+
+    /// <summary>Returns the bytes per second that the link could carry; 0 if that is unknown.</summary>
+    /// <remarks>On a long link that is not full, <see cref="BytesPerSecond"/> shows only how much was sent.</remarks>
+    public double Bandwidth(TimeSpan now) => RateOf(_transmitted, now);
 
     /// <summary>Returns the seconds that the peer will need for the batch and for the bytes that are queued behind it.</summary>
     public double Backlog(TimeSpan now, long queued)
@@ -114,16 +118,26 @@ internal sealed class SendingRate
         return BytesPerSecond(now) * Math.Max(secondsToFill, MinIntervals * seconds);
     }
 
+    private double RateOf((double Bytes, double Seconds) confirmed, TimeSpan now)
+    {
+        if (confirmed.Bytes == 0)
+            return 0;
+        double elapsed = _batch.Bytes > 0 ? Math.Max(0, (now - _batch.Began).TotalSeconds - RoundTrip) : 0;
+        double confirmedRate = confirmed.Bytes / confirmed.Seconds;
+        double rateIfConfirmedNow = (confirmed.Bytes + _batch.Bytes) / (confirmed.Seconds + elapsed);
+        return Math.Min(confirmedRate, rateIfConfirmedNow);
+    }
+
     private void UpdateRoundTrip(double seconds)
     {
-        if (seconds < _shortestRoundTrip)
+        if (ShortestRoundTrip == 0 || seconds < ShortestRoundTrip)
         {
-            _shortestRoundTrip = seconds;
+            ShortestRoundTrip = seconds;
             RoundTrip = seconds;
         }
         else if (Math.Abs(seconds - RoundTrip) >= RoundTrip / 2)
         {
-            RoundTrip = Math.Max(_shortestRoundTrip, SlowDecay * RoundTrip);
+            RoundTrip = Math.Max(ShortestRoundTrip, SlowDecay * RoundTrip);
         }
 
         double relativeDelay = seconds / TargetFor(_interval) - 1;

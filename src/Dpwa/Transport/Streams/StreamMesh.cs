@@ -23,10 +23,16 @@ internal readonly record struct StreamRequest(string Method, bool Subscribes) : 
 /// Each direction has its own connection, so that neither waits for the other, or for a download. A worker opens the streams on which it
 /// sends. If a peer does not do the same, perhaps because this worker is behind NAT, this worker opens that direction too.
 /// </remarks>
-internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStreams
+/// <param name="endpoint">This side.</param>
+/// <param name="owner">The method.</param>
+/// <param name="relayed">The peers behind the relay, if that forwards the method's broadcasts; null to use a circuit to each.</param>
+internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner, RelayedPeers? relayed = null) : IStreams
 {
-    /// <summary>The time between two attempts to open the missing streams, and between two updates of the routes.</summary>
+    /// <summary>The longest time between two attempts to open the missing streams, and between two updates of the routes.</summary>
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
+
+    /// <summary>The least pause between two updates, for each peer. When many workers start, each of them causes several.</summary>
+    private static readonly TimeSpan PausePerPeer = TimeSpan.FromMilliseconds(2);
 
     /// <summary>The value in <see cref="_notBefore"/> while an attempt is in progress.</summary>
     private static readonly TimeSpan WhileDialing = TimeSpan.MaxValue;
@@ -59,15 +65,19 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
     {
         while (IsRunning)
         {
+            PeerRecord? relay = relayed is null ? null : endpoint.Peers.Relay?.Record;
+            relayed?.Update(_neighbors.RoutesOfRelay);
             bool isDialing = IsDialing();
             foreach (ulong id in endpoint.Peers.Ids.Take(GossipMethods.MaxOneWayWorkers))
                 DialIfMissing(id, isDialing);
-            PeerRecord? relay = endpoint.Peers.Relay?.Record;
             if (relay is not null)
                 DialIfMissing(relay.Id, isDialing);
             Abort(link => IsObsolete(link, relay));
-            _neighbors.UpdateRoutes();
-            await _alarm.WaitAsync(Tick).ConfigureAwait(false);
+            _neighbors.UpdateRoutes(relayed);
+
+            TimeSpan pause = Math.Min(endpoint.Peers.Count, GossipMethods.MaxOneWayWorkers) * PausePerPeer;
+            await endpoint.PauseAsync(pause).ConfigureAwait(false);
+            await _alarm.WaitAsync(Tick - pause).ConfigureAwait(false);
         }
     });
 
@@ -103,13 +113,22 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         await ServeAsync(link, peer, sends).ConfigureAwait(false);
     }
 
-    /// <summary>Returns true if a stream leads to a relay that another has replaced, or to a peer that has been removed.</summary>
+    /// <summary>Returns true if a stream leads to a relay that another has replaced, to a removed peer, or is a needless circuit.</summary>
     private bool IsObsolete(Link link, PeerRecord? relay)
     {
         if (link.Peer == relay?.Id)
             return link.Record != relay;
+        if (link.Duplex.IsRelayed && relayed?.Admitted.Contains(link.Peer) is true)
+            return true;
         return endpoint.Peers.Find(link.Peer) is null;
     }
+
+    /// <summary>Returns true if only a direct connection would do for a peer, and none has ever worked; otherwise, false.</summary>
+    private bool IsLeftToRelay(PeerRecord peer) => MustBeDirect(peer) && peer.Route == PeerRoute.Relayed;
+
+    /// <summary>Returns true if the relay forwards a peer's broadcasts, so that no stream needs a circuit; otherwise, false.</summary>
+    private bool MustBeDirect(PeerRecord peer) =>
+        relayed is not null && endpoint.Dialer.Relays?.ReachableSince is not null && !relayed.NeedsCircuit(peer.Id);
 
     private bool IsDialing()
     {
@@ -121,11 +140,11 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
     {
         (TimeSpan? sendsSince, bool receives) = _neighbors.StateOf(id);
 
-        // Once this worker sends, the peer has one tick to open the opposite stream itself.
-        bool isIncomingOverdue = !receives && endpoint.Now >= sendsSince + Tick;
+        // Once this worker sends, the peer has one tick to open the opposite stream itself. A relay never does.
+        bool isIncomingOverdue = !receives && (endpoint.Now >= sendsSince + Tick || endpoint.Peers.IsRelay(id));
         if (sendsSince is not null && !isIncomingOverdue)
             return;
-        if (endpoint.Peers.Find(id) is not { HasAddress: true } || endpoint.Peers.Record(id) is not { } peer)
+        if (endpoint.Peers.Find(id) is not { HasAddress: true } || endpoint.Peers.Record(id) is not { } peer || IsLeftToRelay(peer))
             return;
 
         // Calls through a relay take turns. While this worker's are waiting, the peer's probably are too, so its stream is not overdue.
@@ -145,7 +164,8 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
     {
         TimeSpan began = endpoint.Now;
         var request = new StreamRequest(owner.Method, Subscribes: !sends);
-        using ResponseLease response = await endpoint.Connections.AskExclusivelyAsync(peer, request).ConfigureAwait(false);
+        using ResponseLease response =
+            await endpoint.Connections.AskExclusivelyAsync(peer, request, MustBeDirect(peer)).ConfigureAwait(false);
         lock (_lock)
             _notBefore[peer.Id] = endpoint.Now + Tick;
         if (!response.Failure.Exists)
@@ -158,9 +178,9 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
             return;
         }
 
-        // The loss of a relay is reported elsewhere.
+        // The loss of a relay is reported elsewhere, and a peer behind NAT has not failed.
         response.Call?.Abort();
-        if (owner.Contacts is null || endpoint.Peers.IsRelay(peer.Id))
+        if (owner.Contacts is null || endpoint.Peers.IsRelay(peer.Id) || IsLeftToRelay(peer))
             return;
         Failure failure = await owner.Contacts.ExplainAsync(peer, response.Failure).ConfigureAwait(false);
 
@@ -202,10 +222,12 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
 
     private async Task ReceiveAsync(Link link, PeerRecord peer)
     {
-        _neighbors.BeginReceiving(peer.Id, link.Duplex.IsRelayed);
+        _neighbors.BeginReceiving(peer.Id);
         try
         {
-            var receiver = new FrameReceiver(endpoint, endpoint.Upload, link.Duplex, (kind, content) => Handle(link, peer, kind, content));
+            var receiver = new FrameReceiver(
+                endpoint, endpoint.Upload, link.Duplex, (kind, content) => Handle(link, peer, kind, content),
+                backlog: () => _neighbors.BacklogOf(peer.Id));
             bool wasIntact = await receiver.RunAsync().ConfigureAwait(false);
             if (!wasIntact)
                 owner.Contacts?.Note(peer, new(FailureKind.Checksum, $"{link.PeerName} sent data that was corrupted in transit"));
@@ -216,27 +238,23 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         }
     }
 
-    /// <summary>
-    /// Delivers a frame. The receipt of a forwarded one waits for the backlog, so that its origin follows this worker's upload.
-    /// </summary>
-    private TimeSpan Handle(Link link, PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content)
+    /// <summary>Forwards a frame if it is a broadcast, and delivers it.</summary>
+    private void Handle(Link link, PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content)
     {
-        TimeSpan backlog = TimeSpan.Zero;
-        if (kind == FrameKind.Broadcast)
+        if (kind is FrameKind.Broadcast or FrameKind.Burst)
         {
-            backlog = _neighbors.Forward(neighbor.Id, content);
+            _neighbors.Forward(neighbor.Id, content);
             Heard?.Invoke(link, content);
         }
 
         if (!TryDeliver(neighbor, kind, content))
             owner.Contacts?.Note(neighbor, new(FailureKind.Protocol, $"{endpoint.Describe(neighbor.Id)} sent a malformed message"));
-        return backlog;
     }
 
     /// <summary>Returns false if the frame is malformed.</summary>
     private bool TryDeliver(PeerRecord neighbor, FrameKind kind, ReadOnlySpan<byte> content) => kind switch
     {
-        FrameKind.Broadcast or FrameKind.Forwarded => TryDeliverBroadcast(neighbor, kind, content),
+        FrameKind.Broadcast or FrameKind.Burst or FrameKind.Forwarded => TryDeliverBroadcast(neighbor, kind, content),
         FrameKind.Direct => owner.Receive(neighbor.Id, neighbor, content),
         FrameKind.Routes => TryLearnRoutes(neighbor, content),
         FrameKind.KeepAlive => true,
@@ -248,6 +266,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner) : IStr
         if (Routes.TryDecode(content) is not { } routes)
             return false;
         _neighbors.Learn(neighbor.Id, routes);
+        _alarm.Ring();
         return true;
     }
 

@@ -22,7 +22,7 @@ internal readonly record struct Envelope
     /// <summary>The maximum size of the content. A message without its body must fit into an empty socket buffer.</summary>
     public const int MaxContent = 48 * 1024;
 
-    public const byte CurrentVersion = 29;
+    public const byte CurrentVersion = 30;
 
     private const int FieldsOffset = 5;
     private const int ChecksumOffset = Size - ChecksumSize;

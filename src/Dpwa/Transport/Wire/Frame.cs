@@ -22,6 +22,9 @@ internal enum FrameKind
 
     /// <summary>The ID of another worker, and the content of its <see cref="Broadcast"/>.</summary>
     Forwarded,
+
+    /// <summary>A <see cref="Broadcast"/> that the next one follows at once, so that its receipt must not be held back.</summary>
+    Burst,
 }
 
 /// <summary>
@@ -33,7 +36,7 @@ internal readonly record struct Frame(byte[] Buffer, int Length, TimeSpan Queued
     public const int HeaderSize = 8;
     public const int MaxContent = 1 << 20;
 
-    /// <summary>The byte that a receiver returns while a frame arrives slowly.</summary>
+    /// <summary>The byte that a receiver returns while a frame arrives slowly, or its receipt is held back.</summary>
     public const byte Progress = 0;
 
     /// <summary>The byte that a receiver returns when it has processed a frame.</summary>
@@ -41,18 +44,19 @@ internal readonly record struct Frame(byte[] Buffer, int Length, TimeSpan Queued
 
     private const int KindBits = 3;
 
+    public FrameKind Kind => (FrameKind)(Buffer[0] % (1 << KindBits));
+
     /// <summary>Creates a frame whose content has two parts.</summary>
     public static Frame Of(FrameKind kind, ReadOnlySpan<byte> head, ReadOnlySpan<byte> body, TimeSpan now)
     {
         int length = head.Length + body.Length;
-        int prefix = length << KindBits | (int)kind;
         byte[] buffer = ArrayPool<byte>.Shared.Rent(HeaderSize + length + sizeof(int));
         OwnersOf(buffer) = 1;
         head.CopyTo(buffer.AsSpan(HeaderSize));
         body.CopyTo(buffer.AsSpan(HeaderSize + head.Length));
-        WriteInt32LittleEndian(buffer, prefix);
-        WriteUInt32LittleEndian(buffer.AsSpan(4), ChecksumOf(buffer.AsSpan(HeaderSize, length), prefix));
-        return new(buffer, HeaderSize + length, now);
+        var frame = new Frame(buffer, HeaderSize + length, now);
+        frame.WriteHeader(kind);
+        return frame;
     }
 
     /// <summary>Reads a header from untrusted bytes. Returns false if it is invalid.</summary>
@@ -61,12 +65,20 @@ internal readonly record struct Frame(byte[] Buffer, int Length, TimeSpan Queued
         uint prefix = ReadUInt32LittleEndian(header);
         kind = (FrameKind)(prefix % (1 << KindBits));
         length = (int)(prefix >> KindBits);
-        return kind <= FrameKind.Forwarded && length <= MaxContent;
+        return kind <= FrameKind.Burst && length <= MaxContent;
     }
 
     /// <summary>Returns true if the content matches the checksum in its header; otherwise, false.</summary>
     public static bool IsIntact(ReadOnlySpan<byte> header, ReadOnlySpan<byte> content) =>
         ReadUInt32LittleEndian(header[4..]) == ChecksumOf(content, ReadInt32LittleEndian(header));
+
+    /// <summary>Sets the kind and the checksum. The frame must not be shared.</summary>
+    public void WriteHeader(FrameKind kind)
+    {
+        int prefix = (Length - HeaderSize) << KindBits | (int)kind;
+        WriteInt32LittleEndian(Buffer, prefix);
+        WriteUInt32LittleEndian(Buffer.AsSpan(4), ChecksumOf(Buffer.AsSpan(HeaderSize..Length), prefix));
+    }
 
     /// <summary>Returns this frame for one more owner, which disposes it too.</summary>
     public Frame Share()

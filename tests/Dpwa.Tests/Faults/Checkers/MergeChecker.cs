@@ -31,6 +31,9 @@ internal sealed class MergeChecker(Evidence evidence)
         // A worker that has missed most of the recent messages, or far more than a peer in all, may be left out as well.
         int[] incomplete = [.. _workers.Where(worker => HistoryOf(worker).Version.IsIncomplete || HasMissedMuch(worker))];
         Assert.True(evidence.Plan.HasFaults || incomplete.Length == 0, "without faults, a worker has missed most messages");
+
+        // So may one that has loaded weights alone, and is still far from the others.
+        incomplete = [.. incomplete.Union(_workers.Except(outliers).Where(worker => HasLoadedAlone(worker, before)))];
         for (int second = 0; second < 60 && results.Contains(null); second++)
             evidence.Cluster.Run(TimeSpan.FromSeconds(1));
         Assert.All(results, Assert.NotNull);
@@ -161,6 +164,10 @@ internal sealed class MergeChecker(Evidence evidence)
             && healthy.All(model => ModelValues.Distance(model, _recovered) < 0.1 * healthySize)
             && _workers.All(worker => Policies(worker).Outliers.CanJudge && Policies(worker).Outliers.TimesUsual(distance * distance) > 50);
     }
+
+    private bool HasLoadedAlone(int worker, double[][] models) =>
+        HistoryOf(worker).Version.Loads > 0 && Policies(worker).HasJumped
+            && ModelValues.Distance(models[worker], _recovered) > 0.1 * ModelValues.Norm(_recovered);
 
     private bool HasMissedMuch(int worker) =>
         HistoryOf(worker).IsSparse

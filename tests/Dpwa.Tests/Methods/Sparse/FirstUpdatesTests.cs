@@ -1,6 +1,7 @@
 using Dpwa.Simulation;
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Simulation;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Methods.Sparse;
 
@@ -22,7 +23,9 @@ public class FirstUpdatesTests
     {
         Assert.All(Enumerable.Range(0, 60), seed =>
         {
-            var cluster = new VirtualCluster(Options(workers), seed) { IsDropped = (_, to) => isBehindNat && to != 0 };
+            // Beyond about ten steps, a ping lets a copy overtake the first packets of a third worker; see docs/concepts/outages.md.
+            var network = new VirtualNetworkSettings { Latency = Pings.Draw(seed) / 4 };
+            var cluster = new VirtualCluster(Options(workers), seed, network) { IsDropped = (_, to) => isBehindNat && to != 0 };
 
             Trained[] all = Train(cluster, weights: workers + 1, maxDelay: 200);
 

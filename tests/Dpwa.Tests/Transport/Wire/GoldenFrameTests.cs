@@ -54,7 +54,7 @@ public class GoldenFrameTests
     public void The_values_of_the_enumerations_are_those_of_the_protocol()
     {
         Assert.Equal(Enumerable.Range(1, 44), Enum.GetValues<MessageType>().Select(v => (int)v));
-        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<FrameKind>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3, 4, 5], Enum.GetValues<FrameKind>().Select(v => (int)v));
         Assert.Equal(Enumerable.Range(0, 6), Enum.GetValues<RunStage>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunPrecedence>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<DataKind>().Select(v => (int)v));

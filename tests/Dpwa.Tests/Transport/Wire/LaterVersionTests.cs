@@ -53,7 +53,7 @@ public class LaterVersionTests
         Assert.Equal(addresses, AddressList.TryDecode(list, workers: 1));
         Assert.InRange(list.Length, 0, AddressList.MaxBytes(workers: 1));
 
-        var routes = new Routes([1, 2], [3], UsesRelay: true);
+        var routes = new Routes([1, 2], [3]) { Subscribers = [4], Header = [5], HeardHeaders = [[6], []] };
         Assert.True(routes.IsSameAs(Routes.TryDecode([.. routes.Encode(), .. Proto.Unknown])));
     }
 

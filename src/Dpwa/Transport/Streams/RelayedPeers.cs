@@ -1,0 +1,42 @@
+using Dpwa.Execution;
+
+namespace Dpwa.Transport.Streams;
+
+/// <summary>Decides whose broadcasts this worker takes from the relay. Only the loop of the <see cref="StreamMesh"/> updates it.</summary>
+/// <remarks>
+/// Peers that meet only through a relay have no streams to each other, so that its connections grow with the workers and not with
+/// their pairs. Instead of a request, the relay passes on each worker's run header, by which the others admit it.
+/// </remarks>
+internal sealed class RelayedPeers(WorkerContext context, IRunCheck check)
+{
+    /// <summary>The last time at which each peer was admitted, or was not known to train.</summary>
+    private readonly Dictionary<ulong, TimeSpan> _accountedAt = [];
+    private volatile ulong[] _missing = [];
+
+    /// <inheritdoc cref="IRunCheck.Header"/>
+    public byte[] OwnHeader { get; private set; } = [];
+
+    /// <summary>The peers that the relay hears, and that belong to this worker's run.</summary>
+    public ulong[] Admitted { get; private set; } = [];
+
+    /// <summary>Returns true if a peer trains, but has long been missing at this relay, as when it can reach only another one.</summary>
+    public bool NeedsCircuit(ulong peer) => _missing.Contains(peer);
+
+    public void Update(Routes ofRelay)
+    {
+        OwnHeader = check.Header;
+        Admitted = [.. ofRelay.Heard.Zip(ofRelay.HeardHeaders).Where(IsAdmitted).Select(worker => worker.First)];
+
+        TimeSpan now = context.Now;
+        foreach (ulong peer in context.Peers.Ids)
+        {
+            if (Admitted.Contains(peer) || !check.IsTraining(peer) || !_accountedAt.ContainsKey(peer))
+                _accountedAt[peer] = now;
+        }
+
+        _missing = [.. _accountedAt.Keys.Where(peer => now - _accountedAt[peer] > 2 * context.Options.Timeout)];
+    }
+
+    private bool IsAdmitted((ulong Id, byte[] Header) worker) =>
+        context.Peers.Record(worker.Id) is { } peer && check.Admits(peer, worker.Header);
+}
