@@ -27,7 +27,7 @@
 - { name: Several machines, href: guides/several-machines.md }
 - { name: Spot machines, href: guides/spot.md }
 - { name: Notebooks and rented GPUs, href: guides/notebooks.md }
-- { name: "NAT, proxies and tunnels", href: guides/networks.md }
+- { name: "NAT, proxies and long lines", href: guides/networks.md }
 - { name: Slurm and MPI, href: guides/slurm.md }
 - { name: Kubernetes and Compose, href: guides/kubernetes.md }
 - { name: Windows, href: guides/windows.md }

@@ -10,6 +10,7 @@
 #   bash tests/python.sh --qlora              the tests that need bitsandbytes
 #   bash tests/python.sh --trainers           the tests that need YOLO, Keras or fastai
 #   bash tests/python.sh --terminal           compares the output of real runs in tmux with its snapshots
+#   bash tests/python.sh --internet           trains with real workers on long and lossy paths; needs root and iproute2
 #   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_run.py -k saves
 #
 # Each mode selects its tests by the markers that python/pyproject.toml lists.
@@ -22,7 +23,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 python=$(bash tests/python-environment.sh)
 site=$PWD/artifacts/python
-case ${1-} in --oldest | --latest | --matrix | --qlora | --trainers | --terminal) site+=${1#-} ;; esac        # they may run beside each other
+case ${1-} in --oldest | --latest | --matrix | --qlora | --trainers | --terminal | --internet) site+=${1#-} ;; esac  # they may run at once
 export PYTHONPATH=$site OMP_NUM_THREADS=1 DPWA_TEST_FRAMEWORKS=required
 
 build() {
@@ -79,6 +80,11 @@ if [ "${1-}" = --terminal ]; then
   python=$(bash tests/python-environment.sh requirements-trainers.txt)
   pytest -n 2 python/tests/terminal_runs.py -k Yolo
   exit
+fi
+if [ "${1-}" = --internet ]; then
+  unshare --net true 2> /dev/null && [ -w /dev/net/tun ] || { echo "skipped: long paths need network namespaces, and so root"; exit; }
+  cat docs/*/*.md > "$site/text.txt"
+  exec "$python" benchmarks/internet.py "$site/text.txt" --check
 fi
 [ $# = 0 ] || exec "$python" -m pytest "$@"
 

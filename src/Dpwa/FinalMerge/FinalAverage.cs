@@ -231,11 +231,8 @@ internal sealed class FinalAverage(
                 ledger.Join(peer.Profile!.Ledger);
         }
 
-        if (own.HasOnlyOldGaps && ledger is { IsAllRead: true, IsFull: false })
-        {
-            context.Log.MergeKeepsOldGaps(100.0 * ledger.Gaps.Length / ledger.SamplesRead);
-            ledger.AbandonGaps();
-        }
+        if (own.KeptGaps is { } kept && ledger is { IsAllRead: true, IsFull: false })
+            context.Log.MergeKeepsOldGaps(100.0 * ledger.Abandon(kept) / ledger.SamplesRead);
 
         return ledger;
     }

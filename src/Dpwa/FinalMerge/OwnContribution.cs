@@ -22,19 +22,22 @@ internal sealed class OwnContribution(Replica replica, WorkerPolicies policies, 
     /// <summary>The description of the model; null while that still changes.</summary>
     public ModelProfile? Profile => _profile;
 
-    /// <summary>Whether the model has gaps, but only a few old ones, so that a peer's would hardly be better.</summary>
+    /// <summary>The model's gaps if they are few and old, so that a peer's model would hardly be better; otherwise, null.</summary>
     /// <remarks>Published values are absolute, so each one also brings the earlier updates of its weight.</remarks>
-    public bool HasOnlyOldGaps
+    public RangeSet? KeptGaps
     {
         get
         {
-            if (Residual is not { OldGaps: > 0 } residual || _profile?.Ledger is not { } ledger)
-                return false;
-
             // With per-worker data sets, no later update stands in for those of another worker.
-            if (ledger.Plan.Terms.Data == DataKind.Own || ledger.Gaps.Length <= ledger.Tolerance)
-                return false;
-            return ledger.Gaps.Length <= residual.OldGaps + ledger.Tolerance && ledger.MissingSamples <= MaxOldGaps * ledger.SamplesRead;
+            if (Residual?.OldGaps is not { } old || _profile?.Ledger is not { Plan.Terms.Data: not DataKind.Own } ledger)
+                return null;
+
+            var kept = new RangeSet();
+            kept.CopyFrom(old);
+            kept.IntersectWith(ledger.Gaps);
+            bool areAllOld = kept.Length > 0 && ledger.Gaps.Length <= kept.Length + ledger.Tolerance;
+            bool areFew = ledger.MissingSamples <= MaxOldGaps * ledger.SamplesRead;
+            return areAllOld && areFew && ledger.Gaps.Length > ledger.Tolerance ? kept : null;
         }
     }
 

@@ -32,8 +32,9 @@ internal sealed class ProfileJudge(
         ModelProfile own = saver.Profile!;
         ModelProfile theirs = peer.Profile!;
         WorkerLog log = context.Log;
-        peer.SendsResidual = ShareAnchor(saver, theirs) && (saver.HasOnlyOldGaps || !NeedsWeights(own.Ledger, theirs.Ledger));
-        ModelHistory ownHistory = own.History with { HasHarmlessGaps = peer.SendsResidual && saver.HasOnlyOldGaps };
+        RangeSet? keptGaps = saver.KeptGaps;
+        peer.SendsResidual = ShareAnchor(saver, theirs) && !NeedsWeights(Without(keptGaps, own.Ledger), theirs.Ledger);
+        ModelHistory ownHistory = own.History with { HasHarmlessGaps = peer.SendsResidual && keptGaps is not null };
         ExchangeAction action = Reconciler.Decide(ownHistory, theirs.History with { HasHarmlessGaps = peer.SendsResidual }, Situation);
         OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info) with { Majority = Votes(theirs) - Votes(own) };
         CommitResult result = action == ExchangeAction.KeepOwn ? default : replica.JudgeFinal(own.DistanceTo(theirs), evidence);
@@ -87,6 +88,16 @@ internal sealed class ProfileJudge(
             string loadedBy = own.Info.Version.IsLoadedAfter(theirs.Info.Version) ? context.Name : peer.Name;
             log.Once("merged load")?.MergeMixesLoaded(loadedBy);
         }
+    }
+
+    /// <summary>Returns a copy of a ledger, as if the model had the samples of some of its gaps.</summary>
+    private static Ledger Without(RangeSet? gaps, Ledger ledger)
+    {
+        var copy = new Ledger();
+        copy.CopyFrom(ledger);
+        if (gaps is not null)
+            copy.Gaps.ExceptWith(gaps);
+        return copy;
     }
 
     /// <summary>Returns true if a peer's anchor has steps that the final model needs, so that its residual is not enough.</summary>

@@ -1,4 +1,5 @@
 using System.Numerics.Tensors;
+using Dpwa.Progress;
 
 namespace Dpwa.FinalMerge;
 
@@ -37,8 +38,8 @@ internal sealed class Residual(ParameterLayout layout)
     /// <summary>Whether the anchor missed the peers' updates in an outage, so that their residuals cannot be added to it.</summary>
     public bool HasStaleAnchor { get; init; }
 
-    /// <summary>The samples whose updates the anchor missed so long ago that later ones have replaced them; 0 to tolerate none.</summary>
-    public long OldGaps { get; init; }
+    /// <summary>The samples whose updates the anchor missed so long ago that later ones have replaced them; null for none.</summary>
+    public RangeSet? OldGaps { get; init; }
 
     /// <summary>The bytes per second that the worker has been able to send during the training.</summary>
     public double UsualRate { get; init; }

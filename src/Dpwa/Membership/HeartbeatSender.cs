@@ -180,6 +180,7 @@ internal sealed class HeartbeatSender
                 link.SendHeartbeat(beat.OwnEntry, expectsReply: false);
         }
 
+        _endpoint.Connections.CloseSpareCircuits(kept: Fanout);
         _targets.Dial(beat.Tick, beat.RecentlyHeard, needsAny: links.Length < Fanout);
     }
 

@@ -216,12 +216,14 @@ internal sealed class Ledger
         Repeats.Remove(range);
     }
 
-    /// <summary>Gives up on all gaps, so that nobody reads their samples again.</summary>
-    public void AbandonGaps()
+    /// <summary>Gives up on the gaps among some samples, so that nobody reads them again. Returns their number.</summary>
+    public long Abandon(RangeSet samples)
     {
-        Abandoned += Gaps.Length;
-        Gaps.Clear();
-        Repeats.Clear();
+        long before = Gaps.Length;
+        Gaps.ExceptWith(samples);
+        Repeats.ExceptWith(samples);
+        Abandoned += before - Gaps.Length;
+        return before - Gaps.Length;
     }
 
     public void CopyFrom(Ledger other)

@@ -48,7 +48,7 @@ internal sealed class BroadcastForwarder(RpcEndpoint relay, Action<Link, ReadOnl
             {
                 // The mesh knows no addresses, so it never dials.
                 RpcEndpoint endpoint = relay.NewClient(timeout, [.. WorkerNames.AllWorkers(relay.Options)]);
-                var owner = new StreamOwner(training.Method, static (_, _, _) => true, MaxQueuedBytes: 16 << 20);
+                var owner = new StreamOwner(training.Method, static (_, _, _) => true);
                 group = new Group(new StreamMesh(endpoint, owner) { Heard = heard });
                 _groups[training] = group;
                 group.Mesh.Start();

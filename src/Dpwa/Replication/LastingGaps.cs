@@ -1,23 +1,30 @@
+using Dpwa.Progress;
+
 namespace Dpwa.Replication;
 
-/// <summary>Remembers how many samples a model has lacked for long, and since when. Only the training thread calls it.</summary>
+/// <summary>Remembers which samples a model has lacked for long, and since when. Only the training thread calls it.</summary>
 internal sealed class LastingGaps
 {
-    private long _samples;
+    private readonly RangeSet _samples = new();
     private long _grewInStep;
 
     /// <summary>Records the gaps that have outlasted a review. They count as new once they have grown by more than a tolerance.</summary>
-    public void Observe(long samples, double tolerance, long step)
+    public void Observe(RangeSet gaps, double tolerance, long step)
     {
-        if (samples > _samples + tolerance)
-        {
-            _samples = samples;
-            _grewInStep = step;
-        }
-
-        _samples = Math.Min(_samples, samples);
+        _samples.IntersectWith(gaps);
+        if (gaps.Length <= _samples.Length + tolerance)
+            return;
+        _samples.CopyFrom(gaps);
+        _grewInStep = step;
     }
 
-    /// <summary>Returns the number of samples if they have all been missing since before a step; otherwise, 0.</summary>
-    public long Before(long step) => _grewInStep <= step ? _samples : 0;
+    /// <summary>Returns the samples if they have all been missing since before a step; otherwise, null.</summary>
+    public RangeSet? Before(long step)
+    {
+        if (_grewInStep > step)
+            return null;
+        var copy = new RangeSet();
+        copy.CopyFrom(_samples);
+        return copy;
+    }
 }

@@ -235,8 +235,7 @@ internal sealed class ReplicaHistory(int counter)
     {
         lock (_lock)
         {
-            _live.Gaps.ExceptWith(abandoned);
-            _live.Abandoned += abandoned.Length;
+            _live.Abandon(abandoned);
             _live.Repeats.UnionWith(samples);
 
             // Two workers that ask at the same moment must not use the same number.

@@ -48,7 +48,7 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
 
         _overdue.IntersectWith(ledger.Gaps);
         if (!isIdle)
-            history.LastingGaps.Observe(_overdue.Length, ledger.Tolerance, history.Step);
+            history.LastingGaps.Observe(_overdue, ledger.Tolerance, history.Step);
         _overdue.ExceptWith(ledger.Repeats);
         if (!_overdue.IsEmpty)
             Decide(ledger);

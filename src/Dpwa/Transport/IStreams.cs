@@ -12,8 +12,7 @@ internal delegate bool PacketHandler(ulong origin, PeerRecord neighbor, ReadOnly
 /// <param name="Method">Its name, which the peers must share.</param>
 /// <param name="Receive">Called with each packet.</param>
 /// <param name="Contacts">Reports the failures.</param>
-/// <param name="MaxQueuedBytes">The size beyond which the queue for a peer drops its oldest packets, however new they are.</param>
-internal sealed record StreamOwner(string Method, PacketHandler Receive, IContactLog? Contacts = null, long MaxQueuedBytes = long.MaxValue);
+internal sealed record StreamOwner(string Method, PacketHandler Receive, IContactLog? Contacts = null);
 
 /// <summary>Streams of packets to and from every peer that can be reached, for one run. Packets may be dropped, but never repeat.</summary>
 internal interface IStreams

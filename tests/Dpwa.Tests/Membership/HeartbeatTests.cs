@@ -1,6 +1,7 @@
 using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Tests.Faults.Hostile;
+using Dpwa.Tests.Methods;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Wire;
 
@@ -45,6 +46,20 @@ public class HeartbeatTests
             byte[] bytes = fault == "damaged" ? [.. Heartbeat[..at], (byte)(Heartbeat[at] ^ 1), .. Heartbeat[(at + 1)..]] : Heartbeat[..at];
             IsIgnored(bytes, waits: fault != "closed");
         }
+    }
+
+    /// <summary>Without a plan, a cluster of that size would send no heartbeats, and so could not agree on anything.</summary>
+    [Fact]
+    public void A_few_workers_with_a_token_for_many_have_one_main_process()
+    {
+        using var run = new NoisyQuadratic(4);
+        var token = new DiscoveryOptions { Gossip = 40, Seeds = [run.Options.Workers[0].Address] };
+        foreach (NoisyQuadratic.Worker worker in run.Workers)
+            run.Connect(worker, run.Options with { Workers = [run.Options.Workers[worker.Index]], Discovery = token });
+
+        run.Train(100);
+
+        Assert.Equal([true, false, false, false], run.Workers.Select(worker => worker.Dpwa.IsMain));
     }
 
     /// <summary>A cut between two fields leaves a valid table. Only the envelope's length and the checksum reveal that.</summary>

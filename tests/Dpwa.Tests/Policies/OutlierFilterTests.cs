@@ -43,6 +43,16 @@ public class OutlierFilterTests
         Assert.Equal(CommitOutcome.Applied, Experienced(Own).JudgeStateTransfer(Between(Own, Huge), Peer with { ClockRatio = 10 }));
     }
 
+    /// <summary>Lost packets count as steps apart, and the saver would otherwise ruin the mean with its last step.</summary>
+    [Fact]
+    public void Steps_apart_do_not_excuse_a_model_that_has_jumped_and_is_outvoted()
+    {
+        OutlierEvidence outvoted = Peer with { StepsApart = 200, Majority = 2 };
+
+        Assert.Equal(CommitOutcome.Applied, Experienced(Own).JudgeFinal(Between(Far, Own), outvoted));
+        Assert.Equal(CommitOutcome.AppliedToOutlier, Experienced(Own).JudgeFinal(Between(Far, Own), outvoted with { HasJumped = true }));
+    }
+
     /// <summary>Otherwise, all workers would follow one whose weights were wiped.</summary>
     [Fact]
     public void A_worker_whose_weights_jumped_accepts_peers_near_its_old_weights()

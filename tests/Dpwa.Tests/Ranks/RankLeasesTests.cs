@@ -50,6 +50,40 @@ public class RankLeasesTests
     }
 
     [Fact]
+    public void Machines_that_had_to_wait_get_their_ranks_in_the_order_of_their_arrival()
+    {
+        _leases = New(isNew: false);
+        RankRequest first = new(RankAction.Acquire, Lease: 7), second = new(RankAction.Acquire, Lease: 3);
+        for (; _now < Lifetime; _now++)
+            Assert.All([Ask(first), Ask(second)], answer => Assert.Equal(RankVerdict.NotYet, answer.Verdict));
+
+        Assert.Equal([1, 0], new[] { Ask(second), Ask(first) }.Select(answer => answer.Rank));
+    }
+
+    [Fact]
+    public void A_machine_that_has_stopped_asking_loses_its_place()
+    {
+        _leases = New(isNew: false);
+        Acquire();
+        RankRequest second = new(RankAction.Acquire, Lease: 7);
+        for (; _now < Lifetime; _now++)
+            Ask(second);
+
+        Assert.Equal((RankVerdict.Granted, 0), Ask(second) is var answer ? (answer.Verdict, answer.Rank) : default);
+    }
+
+    [Fact]
+    public void All_have_started_once_each_holder_has_said_so()
+    {
+        (RankAnswer near, RankAnswer far) = (Acquire(), Acquire());
+
+        Renew(near);
+        Assert.False(_leases.HaveAllStarted(TimeSpan.FromSeconds(_now)));
+        Renew(far);
+        Assert.True(_leases.HaveAllStarted(TimeSpan.FromSeconds(_now)));
+    }
+
+    [Fact]
     public void No_lease_expires_while_the_server_is_unreachable()
     {
         RankAnswer[] holders = [Acquire(), Acquire(), Acquire()];

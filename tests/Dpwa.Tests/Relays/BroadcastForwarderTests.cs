@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Streams;
 using Dpwa.Transport.Wire;
@@ -42,6 +43,97 @@ public sealed class BroadcastForwarderTests
         Assert.InRange(workers[3].Dpwa.Status.Decisions.MissedShare, 0.05, 1);
     }
 
+    [Theory]
+    [InlineData(0.1)]
+    [InlineData(0.3)]
+    public void A_distant_relay_only_delays_the_broadcasts(double ping)
+    {
+        using var near = new RelayedFleet(workers: 3, keeps: false) { Length = 100_000 };
+        using var far = new RelayedFleet(workers: 3, keeps: false, ping: ping) { Length = 100_000 };
+        near.StartAll();
+        far.StartAll();
+
+        near.Cluster.Run(2 * Window);
+        far.Cluster.Run(2 * Window);
+
+        Assert.InRange(DecisionsOf(far.Workers[0]).SendRate / DecisionsOf(near.Workers[0]).SendRate, 0.9, 1.1);
+        Assert.All(far.Workers, worker => Assert.Equal(0, DecisionsOf(worker).MissedShare));
+    }
+
+    [Fact]
+    public void The_senders_slow_down_for_a_receiver_with_a_comparable_link()
+    {
+        const double rate = 60_000;
+        using var fleet = new RelayedFleet(workers: 4, keeps: false, ping: 0.04) { Length = 1_000_000 };
+        for (int rank = 0; rank < 4; rank++)
+            fleet.Cluster.Network.SetRate(rank, rank < 3 ? rate : rate / 2);
+        PollingWorker[] workers = fleet.StartAll();
+
+        fleet.Cluster.Run(4 * Window);
+
+        Assert.All(workers, worker => Assert.InRange(DecisionsOf(worker).MissedShare, 0, 0.01));
+        Assert.InRange(workers[..3].Sum(worker => DecisionsOf(worker).SendRate) / (rate / 2), 0.6, 1.1);
+    }
+
+    [Fact]
+    public void A_receiver_that_freezes_costs_the_others_no_broadcast()
+    {
+        using var fleet = new RelayedFleet(workers: 3, keeps: false, ping: 0.04) { Length = 1_000_000 };
+        for (int rank = 0; rank < 3; rank++)
+            fleet.Cluster.Network.SetRate(rank, 100_000);
+        PollingWorker[] workers = fleet.StartAll();
+        fleet.Cluster.Run(2 * Window);
+
+        fleet.Cluster.Freeze(2, frozen: true);
+        fleet.Cluster.Run(Window);
+
+        Assert.All(workers[..2], worker => Assert.Equal(0, DecisionsOf(worker).MissedShare));
+    }
+
+    /// <summary>Each worker also has its two streams, and the request for its calls.</summary>
+    [Fact]
+    public void Workers_behind_NAT_keep_only_two_circuits_each()
+    {
+        using var fleet = new RelayedFleet(workers: 16, keeps: false);
+        PollingWorker[] workers = fleet.StartAll();
+
+        fleet.Cluster.Run(2 * Window);
+
+        Assert.InRange(workers.Sum(CircuitsOf), workers.Length, 2 * workers.Length);
+        Assert.All(workers, worker => Assert.Equal(workers.Length - 1, Inside.SourcesOf(worker.Dpwa)));
+        Assert.Empty(fleet.Logs.Warnings);
+
+        static int CircuitsOf(PollingWorker worker) =>
+            worker.Dpwa.Worker.Parts.Endpoint.Connections.All().Count(link => link is { IsOutgoing: true, Duplex.IsRelayed: true });
+    }
+
+    [Fact]
+    public void Workers_that_have_their_streams_to_different_relays_use_a_circuit()
+    {
+        using var fleet = new RelayedFleet(workers: 2, relays: 2);
+        fleet.Cluster.IsDropped = (from, to) => to < fleet.RelayIndex || (from == 1 && to == fleet.RelayIndex);
+        PollingWorker[] workers = fleet.StartAll();
+
+        fleet.Cluster.Run(2 * Window);
+
+        Assert.All(workers, worker => Assert.Equal(1, Inside.SourcesOf(worker.Dpwa)));
+        Assert.InRange(workers[0].Weights[1] / workers[1].Weights[1], 0.8, 1.1);
+    }
+
+    [Theory]
+    [InlineData(0.04, 0)]
+    [InlineData(1.2, 1)]
+    public void Workers_warn_once_if_a_round_trip_through_the_relay_takes_twenty_steps(double ping, int warnings)
+    {
+        using var fleet = new RelayedFleet(workers: 2, keeps: false, ping: ping) { Steps = 2000 };
+        fleet.StartAll(options => options with { Timeout = TimeSpan.FromSeconds(10) });
+
+        fleet.Cluster.Run(12 * Window);
+
+        Assert.Equal(2 * warnings, fleet.Logs.Of(nameof(LogMessages.PeersAreFarAway)).Length);
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.LinkIsSlow)));
+    }
+
     [Fact]
     public void A_shared_frame_keeps_its_memory_until_the_last_queue_is_done_with_it()
     {
@@ -69,4 +161,6 @@ public sealed class BroadcastForwarderTests
 
         Assert.Equal(90, batch[0].Buffer[Frame.HeaderSize]);
     }
+
+    private static WorkerDecisions DecisionsOf(PollingWorker worker) => worker.Dpwa.Status.Decisions;
 }

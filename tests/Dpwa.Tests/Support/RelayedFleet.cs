@@ -18,7 +18,9 @@ internal sealed class RelayedFleet : IDisposable
     private readonly DpwaOptions _options;
     private readonly bool _keeps;
 
-    public RelayedFleet(int workers, string method = "sparse", bool keeps = true, bool isBehindNat = true, string run = "", int relays = 1)
+    public RelayedFleet(
+        int workers, string method = "sparse", bool keeps = true, bool isBehindNat = true, string run = "", int relays = 1,
+        double? ping = null)
     {
         _options = new DpwaOptions { Method = method, Run = run }.Workers(workers + relays);
         _keeps = keeps;
@@ -26,7 +28,8 @@ internal sealed class RelayedFleet : IDisposable
         Relays = new Relay[relays];
         HasToken = relays > 0;
         File = new(Path.Combine(_folder.Location, "run.safetensors"));
-        Cluster = new(_options, seed: 1, new VirtualNetworkSettings { Partitions = Partitions, BytesPerSecond = 1e7 })
+        var network = new VirtualNetworkSettings { Partitions = Partitions, BytesPerSecond = 1e7 };
+        Cluster = new(_options, seed: 1, ping is null ? network : network with { Latency = ping.Value / 2 })
         {
             IsDropped = (_, to) => isBehindNat && to < RelayIndex,
         };

@@ -20,6 +20,11 @@ internal sealed class ProcessUsage : IDisposable
 
     public TimeSpan CpuTime { get; private set; }
 
+    /// <summary>Returns the number of sockets that a process has open now. Only Linux tells.</summary>
+    public static int SocketsOf(int id) => OperatingSystem.IsLinux()
+        ? new DirectoryInfo($"/proc/{id}/fd").EnumerateFiles().Count(file => file.LinkTarget?.StartsWith("socket:") is true)
+        : 0;
+
     public override string ToString() =>
         $"{Threads} threads, {ResidentBytes / 1_000_000} MB, {Descriptors} descriptors, {CpuTime.TotalSeconds:0} s of CPU time";
 

@@ -16,11 +16,11 @@ public sealed class RelayScaleTests : TokenTest
 {
     private const int MaxThreads = 64;
     private const long MaxBytes = 512_000_000;
-    private const int StepsPerWorker = 20;
+    private const int StepsPerWorker = 60;
 
     /// <summary>The steps are slow and the timeout is long, because all workers share a few cores.</summary>
     private static readonly TimeSpan StepTime = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan WorkerTimeout = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan WorkerTimeout = TimeSpan.FromSeconds(10);
 
     [Fact]
     public async Task Workers_behind_NAT_finish_a_run_through_a_small_relay()
@@ -35,14 +35,18 @@ public sealed class RelayScaleTests : TokenTest
         Model[] models = [.. Enumerable.Range(0, count).Select(_ => new Model(count))];
         Task<MergeResult[]> run = Task.WhenAll(models.Select((model, rank) =>
             DuplexPair.OnAThread(() => Task.FromResult(Train(token, rank, model, connecting, logs)))));
+        await Task.WhenAny(models[0].HasSettled.Task, run, relay.ExitCodeAsync());
+        double idleConnections = (double)ProcessUsage.SocketsOf(relay.Id) / count;
         await Task.WhenAny(run, relay.ExitCodeAsync());
-        TestContext.Current.TestOutputHelper!.WriteLine($"{count} workers: {usage}");
+        ITestOutputHelper output = TestContext.Current.TestOutputHelper!;
+        output.WriteLine($"{count} workers: {idleConnections:0.0} connections each during the training; at most {usage}");
 
         Assert.True(run.IsCompleted, "the relay has exited");
         Assert.All(await run, merge => Assert.Empty(merge.Missing));
         Assert.All(models, model => Assert.Equal(models[0].Weights, model.Weights));
         Assert.All(models, model => Assert.True(model.HasHeardAll, "a worker has not received the updates of all others while it trained"));
         await relay.Output.FirstAsync(line => line.Contains("the final model"));
+        output.WriteLine(await relay.Output.FirstAsync(line => line.Contains($"(0 of {count} workers")));
         Assert.InRange(usage.Threads, 1, MaxThreads);
         Assert.InRange(usage.ResidentBytes, 1, MaxBytes);
     }
@@ -80,7 +84,7 @@ public sealed class RelayScaleTests : TokenTest
         return worker.FinalMerge(loss: 1, cancellationToken: ended);
     }
 
-    /// <summary>Keeps the short run from ending before the relay carries the connections of all pairs.</summary>
+    /// <summary>Keeps the short run from ending before each worker hears all others.</summary>
     private static void WaitUntilAllAreConnected(DpwaConnection worker, Barrier connecting)
     {
         while (Inside.SourcesOf(worker) < connecting.ParticipantCount - 1)
@@ -127,16 +131,23 @@ public sealed class RelayScaleTests : TokenTest
     {
         private const int Length = 4096;
 
+        private int _steps;
+
         public float[] Weights { get; } = new float[Length];
 
         public ParameterLayout Layout { get; } = ParameterLayout.Flat(Length);
 
         public bool HasHeardAll { get; private set; }
 
+        /// <summary>Completes late in the training, when the connections of the start have been closed.</summary>
+        public TaskCompletionSource HasSettled { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
         public Span<byte> Segment(int index) => MemoryMarshal.AsBytes(Weights.AsSpan());
 
         public void Step(int rank)
         {
+            if (++_steps == StepsPerWorker * 3 / 4)
+                HasSettled.SetResult();
             for (int i = rank; i < Weights.Length; i += workers)
                 Weights[i] += 0.01f;
             IEnumerable<int> owners = Enumerable.Range(0, Length).Where(i => Weights[i] > 0).Select(i => i % workers);

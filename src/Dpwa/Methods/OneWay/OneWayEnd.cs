@@ -131,7 +131,7 @@ internal sealed class OneWayEnd(
         {
             IsPrivate = isConstrained || (wasAlone && presence.IsAnchorPrivate),
             HasStaleAnchor = wasAlone,
-            OldGaps = context.Options.Policies.KeepOldGaps ? history.LastingGaps.Before(history.Step - stepsToMix) : 0,
+            OldGaps = context.Options.Policies.KeepOldGaps ? history.LastingGaps.Before(history.Step - stepsToMix) : null,
             UsualRate = streams.Neighbors?.UsualRate() ?? 0,
         };
     }

@@ -45,6 +45,9 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
 
     public bool ExchangesAreMutual { get; set; }
 
+    /// <summary>Whether the method's updates pass the relay without circuits, so that an idle one carries only heartbeats.</summary>
+    public bool AreCircuitsIdle { get; set; }
+
     public bool IsThrottled => endpoint.Upload.IsOverLimit;
 
     public bool IsReady(PeerRecord peer) => Find(peer) is not null;
@@ -53,6 +56,18 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
     {
         lock (_lock)
             return [.. _limits.Kept.Select(link => link.Worker).OfType<PeerRecord>()];
+    }
+
+    /// <summary>Closes this worker's idle circuits, except for the newest few. Each costs the relay two connections.</summary>
+    public void CloseSpareCircuits(int kept)
+    {
+        if (!AreCircuitsIdle)
+            return;
+        Link[] spare;
+        lock (_lock)
+            spare = [.. _limits.Kept.Where(link => link.Duplex.IsRelayed).Skip(kept)];
+        foreach (Link link in spare.Where(link => link.IsIdle && endpoint.Now - link.LastCall > endpoint.Options.Timeout))
+            link.Retire();
     }
 
     /// <inheritdoc cref="ITransport.AskAsync"/>

@@ -54,6 +54,7 @@ internal sealed class Link : ICall, IDisposable
         Peer = peer;
         IsOutgoing = peer != 0;
         ListNode = new(this);
+        LastCall = endpoint.Now;
         Watchdog = new(duplex, endpoint, isAsking: IsOutgoing);
     }
 
@@ -117,6 +118,9 @@ internal sealed class Link : ICall, IDisposable
     public bool IsUsed { get; private set; }
 
     public TimeSpan LastUsed { get; set; }
+
+    /// <summary>The time at which the last call has ended, or the connection was opened. A heartbeat is no call.</summary>
+    public TimeSpan LastCall { get; private set; }
 
     /// <summary>The memory with the peer's snapshots, if the two read each other's instead of sending them; otherwise, null.</summary>
     public IPeerMemory? Memory { get; set; }
@@ -391,6 +395,7 @@ internal sealed class Link : ICall, IDisposable
         _transfer?.End();
         _transfer = null;
         MarkUsed();
+        LastCall = LastUsed;
         lock (_lock)
         {
             bool isRequestNext = _state == LinkState.AnsweringFirst;

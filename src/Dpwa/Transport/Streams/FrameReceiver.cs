@@ -17,6 +17,9 @@ internal delegate void FrameHandler(FrameKind kind, ReadOnlySpan<byte> content);
 /// <param name="backlog">Returns how far the workers to which this side forwards the sender's broadcasts are behind.</param>
 internal sealed class FrameReceiver(WorkerContext context, Upload upload, IDuplex duplex, FrameHandler handle, Func<TimeSpan> backlog)
 {
+    /// <summary>The longest wait for a backlog, in timeouts. Meanwhile, this side would not notice that the sender has died.</summary>
+    public const int MaxTimeouts = 2;
+
     /// <summary>The time after which a backlog is estimated again. The first estimates of a stream are far too high.</summary>
     private static readonly TimeSpan CheckEvery = TimeSpan.FromMilliseconds(50);
 
@@ -58,13 +61,16 @@ internal sealed class FrameReceiver(WorkerContext context, Upload upload, IDuple
     private async ValueTask AwaitBacklogAsync()
     {
         // The packets of other senders must not prolong the wait, so it can only become shorter.
-        for (TimeSpan left = backlog(); left > TimeSpan.Zero && !context.IsClosing;)
+        TimeSpan left = Shorter(MaxTimeouts * context.Options.Timeout, backlog());
+        while (left > TimeSpan.Zero && !context.IsClosing)
         {
-            TimeSpan pause = left < CheckEvery ? left : CheckEvery;
+            TimeSpan pause = Shorter(left, CheckEvery);
             await context.PauseAsync(pause).ConfigureAwait(false);
-            left = TimeSpan.FromTicks(Math.Min((left - pause).Ticks, backlog().Ticks));
+            left = Shorter(left - pause, backlog());
             ShowProgress();
         }
+
+        static TimeSpan Shorter(TimeSpan one, TimeSpan other) => one < other ? one : other;
     }
 
     [AsyncMethodBuilder(typeof(ReusingMethodBuilder<>))]

@@ -18,7 +18,7 @@ namespace Dpwa.Transport.Streams;
 /// <see cref="FrameSender"/> then sends.
 /// </para>
 /// </remarks>
-internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwner owner) : INeighbors
+internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbors
 {
     /// <summary>The time for which a frame may wait in a queue, in intervals between two packets.</summary>
     private const int MaxWaitingIntervals = 8;
@@ -28,6 +28,9 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
 
     /// <summary>The factor by which one peer may slow the broadcasts for all down.</summary>
     private const int MaxSlowdown = 3;
+
+    /// <summary>The size of a queue beyond which forwarding drops its oldest frames, however new they are.</summary>
+    private const long MaxForwardedBytes = 16 << 20;
 
     private readonly Lock _lock = new();
 
@@ -142,6 +145,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
             neighbor.Sender?.Retire();
             neighbor.Sender = new(context, upload, duplex, peer, neighbor.Outbox);
             neighbor.Told = null;
+            neighbor.Outbox.ForgetPath();
 
             // The receipt of this first frame gives the round-trip time.
             SendRoutes(neighbor, Routes.None);
@@ -241,11 +245,12 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
 
             // A worker without peers publishes no weights, so its ledger would mislead the relay.
             bool needsRelay = _sources > 0 && (context.Peers.Relay is { Keeps: true } || CountBehindRelay() > 0);
+            double comparable = LeastComparableBandwidth(FindOwnHops());
             for (int i = 0; i < _all.Count; i++)
             {
                 Neighbor neighbor = _all.GetValueAtIndex(i);
-                if (neighbor != Relay || needsRelay)
-                    Queue(neighbor, FrameKind.Broadcast, sequence, packet);
+                if (neighbor.Sender is not null && (neighbor != Relay || needsRelay))
+                    Queue(neighbor, Frame.Of(FrameKind.Broadcast, sequence, packet, context.Now), BandwidthOf(neighbor) >= comparable);
             }
         }
     }
@@ -253,7 +258,10 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
     public void Send(ulong peer, ReadOnlySpan<byte> packet)
     {
         lock (_lock)
-            Queue(Get(peer), FrameKind.Direct, [], packet);
+        {
+            if (Get(peer) is { Sender: not null } neighbor)
+                Queue(neighbor, Frame.Of(FrameKind.Direct, [], packet, context.Now), setsPace: false);
+        }
     }
 
     /// <summary>Queues a neighbor's broadcast for those that have asked for it.</summary>
@@ -262,7 +270,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
         lock (_lock)
         {
             List<Neighbor> subscribers = FindSubscribers(origin);
-            if (subscribers.Count == 0)
+            if (subscribers.Count == 0 || sizeof(ulong) + broadcast.Length > Frame.MaxContent)
                 return;
 
             // All queues share one frame. In a relay, a copy for each of them would make the memory grow with the pairs of workers.
@@ -271,7 +279,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
             double comparable = LeastComparableBandwidth(subscribers);
             foreach (Neighbor subscriber in subscribers)
             {
-                Queue(subscriber, frame.Share(), keepsOld: BandwidthOf(subscriber) >= comparable);
+                Queue(subscriber, frame.Share(), SetsPace(subscriber, comparable), MaxForwardedBytes);
                 BytesForwarded += broadcast.Length;
             }
         }
@@ -287,7 +295,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
             double seconds = 0;
             foreach (Neighbor subscriber in subscribers)
             {
-                if (BandwidthOf(subscriber) >= comparable)
+                if (SetsPace(subscriber, comparable))
                     seconds = Math.Max(seconds, subscriber.Outbox.Excess(context.Now));
             }
 
@@ -332,6 +340,11 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
         bandwidths[..count].Sort();
         return count == 0 ? 0 : bandwidths[count / 2] / MaxSlowdown;
     }
+
+    /// <summary>Returns true if the origin of a broadcast is slowed down for a subscriber; otherwise, false.</summary>
+    /// <remarks>If it waited for one that has stopped, its own queue would overflow, and all subscribers would lose packets.</remarks>
+    private bool SetsPace(Neighbor subscriber, double comparable) =>
+        BandwidthOf(subscriber) is > 0 and var bandwidth && bandwidth >= comparable && !subscriber.Outbox.IsOverdue(context.Now);
 
     /// <summary>Returns the bytes per second that a stream could carry for each worker whose packets it carries.</summary>
     private double BandwidthOf(Neighbor hop) => hop.Outbox.Bandwidth(context.Now) / hop.Origins;
@@ -411,15 +424,11 @@ internal sealed class Neighbors(WorkerContext context, Upload upload, StreamOwne
         return neighbor;
     }
 
-    private void Queue(Neighbor neighbor, FrameKind kind, ReadOnlySpan<byte> head, ReadOnlySpan<byte> body)
+    private void Queue(Neighbor neighbor, Frame frame, bool setsPace, long maxBytes = long.MaxValue)
     {
-        if (neighbor.Sender is not null)
-            Queue(neighbor, Frame.Of(kind, head, body, context.Now));
-    }
-
-    private void Queue(Neighbor neighbor, Frame frame, bool keepsOld = false)
-    {
-        neighbor.Outbox.Add(frame, _queueTimeout, owner.MaxQueuedBytes, keepsOld);
+        // A lost packet or a held receipt stalls a stream for a moment, and the pace then makes up for that.
+        TimeSpan grace = setsPace ? FrameReceiver.MaxTimeouts * context.Options.Timeout : TimeSpan.Zero;
+        neighbor.Outbox.Add(frame, _queueTimeout, maxBytes, grace);
         neighbor.Sender!.Wake();
     }
 

@@ -43,17 +43,31 @@ internal sealed class Outbox
             return _rate.Bandwidth(now);
     }
 
+    /// <inheritdoc cref="SendingRate.IsOverdue"/>
+    public bool IsOverdue(TimeSpan now)
+    {
+        lock (_lock)
+            return _rate.IsOverdue(now);
+    }
+
+    /// <inheritdoc cref="SendingRate.ForgetPath"/>
+    public void ForgetPath()
+    {
+        lock (_lock)
+            _rate.ForgetPath();
+    }
+
     /// <summary>Queues a frame, and drops those that have waited for too long, or do not fit.</summary>
     /// <param name="frame">The frame.</param>
     /// <param name="queueTimeout">The time for which a frame may wait, in addition to what the distance explains.</param>
     /// <param name="maxBytes">The size of the queue beyond which the oldest frames are dropped.</param>
-    /// <param name="keepsOld">true not to drop frames for their age, because their sender waits for this queue.</param>
-    public void Add(Frame frame, TimeSpan queueTimeout, long maxBytes = long.MaxValue, bool keepsOld = false)
+    /// <param name="grace">The additional time for a queue that slows its senders down, and so becomes shorter by itself.</param>
+    public void Add(Frame frame, TimeSpan queueTimeout, long maxBytes = long.MaxValue, TimeSpan grace = default)
     {
         lock (_lock)
         {
             _queueTimeout = queueTimeout + TimeSpan.FromSeconds(2 * _rate.RoundTrip + _rate.InFlight);
-            TimeSpan expired = keepsOld ? TimeSpan.MinValue : frame.QueuedAt - _queueTimeout;
+            TimeSpan expired = frame.QueuedAt - _queueTimeout - grace;
             while (_frames.TryPeek(out Frame oldest) && (oldest.QueuedAt < expired || _queuedBytes > maxBytes))
                 Dequeue().Dispose();
             _frames.Enqueue(frame);

@@ -11,13 +11,14 @@ internal sealed class RelayedPeers(WorkerContext context, IRunCheck check)
 {
     /// <summary>The last time at which each peer was admitted, or was not known to train.</summary>
     private readonly Dictionary<ulong, TimeSpan> _accountedAt = [];
+    private volatile ulong[] _admitted = [];
     private volatile ulong[] _missing = [];
 
     /// <inheritdoc cref="IRunCheck.Header"/>
     public byte[] OwnHeader { get; private set; } = [];
 
     /// <summary>The peers that the relay hears, and that belong to this worker's run.</summary>
-    public ulong[] Admitted { get; private set; } = [];
+    public ulong[] Admitted => _admitted;
 
     /// <summary>Returns true if a peer trains, but has long been missing at this relay, as when it can reach only another one.</summary>
     public bool NeedsCircuit(ulong peer) => _missing.Contains(peer);
@@ -25,7 +26,7 @@ internal sealed class RelayedPeers(WorkerContext context, IRunCheck check)
     public void Update(Routes ofRelay)
     {
         OwnHeader = check.Header;
-        Admitted = [.. ofRelay.Heard.Zip(ofRelay.HeardHeaders).Where(IsAdmitted).Select(worker => worker.First)];
+        _admitted = [.. ofRelay.Heard.Zip(ofRelay.HeardHeaders).Where(IsAdmitted).Select(worker => worker.First)];
 
         TimeSpan now = context.Now;
         foreach (ulong peer in context.Peers.Ids)

@@ -40,6 +40,9 @@ internal sealed class SendingRate
     /// <summary>The least share of a batch's time that counts as its transmission, because no clock resolves less.</summary>
     private const double MinTransmission = 1.0 / 16;
 
+    /// <summary>The multiple of its expected time after which a batch is overdue.</summary>
+    private const int TimesExpected = 3;
+
     private (long Bytes, TimeSpan Began) _batch;
 
     /// <summary>The decaying sums over the confirmed batches. Their quotient is the rate.</summary>
@@ -84,6 +87,22 @@ internal sealed class SendingRate
         bool isSmall = seconds < _interval / 2 && bytes < (1 - Decay) * _delivered.Bytes / 2;
         if (!isSmall || bytes / seconds > BytesPerSecond(now))
             _delivered = (Decay * _delivered.Bytes + bytes, Decay * _delivered.Seconds + seconds);
+    }
+
+    /// <summary>Returns true if the batch in flight takes far longer than the rate so far explains; otherwise, false.</summary>
+    public bool IsOverdue(TimeSpan now)
+    {
+        if (!IsBusy || _delivered.Bytes == 0)
+            return false;
+        double expected = RoundTrip + _batch.Bytes * _delivered.Seconds / _delivered.Bytes;
+        return (now - _batch.Began).TotalSeconds > TimesExpected * expected;
+    }
+
+    /// <summary>Forgets the length and the bandwidth of the path. A new stream may lead to another machine.</summary>
+    public void ForgetPath()
+    {
+        ShortestRoundTrip = 0;
+        _transmitted = default;
     }
 
     /// <summary>Forgets the batch in flight.</summary>

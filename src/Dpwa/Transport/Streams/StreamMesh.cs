@@ -39,7 +39,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner, Relaye
 
     private readonly Lock _lock = new();
     private readonly Alarm _alarm = new(endpoint);
-    private readonly Neighbors _neighbors = new(endpoint, endpoint.Upload, owner);
+    private readonly Neighbors _neighbors = new(endpoint, endpoint.Upload);
     private readonly SequenceTracker _sequences = new();
     private readonly List<Link> _links = [];
 
@@ -63,6 +63,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner, Relaye
 
     public void Start() => endpoint.RunInBackground(async () =>
     {
+        endpoint.Connections.AreCircuitsIdle = relayed is not null;
         while (IsRunning)
         {
             PeerRecord? relay = relayed is null ? null : endpoint.Peers.Relay?.Record;
@@ -84,6 +85,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner, Relaye
     public void Close()
     {
         _isClosed = true;
+        endpoint.Connections.AreCircuitsIdle = false;
         Abort(static _ => true);
         _neighbors.RetireAll();
         _alarm.Ring();
@@ -281,9 +283,14 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner, Relaye
         // A broadcast from an unknown worker, or one that has already arrived, is ignored but not malformed.
         if (endpoint.Peers.Record(origin) is not { } sender)
             return true;
+
+        // The relay may not know yet that a worker of another run has taken this name.
+        bool isFromRelay = endpoint.Peers.IsRelay(neighbor.Id);
+        if (isFromRelay && relayed?.Admitted.Contains(origin) is not true)
+            return true;
         if (!_sequences.IsNew(origin, sequence))
             return true;
-        return owner.Receive(origin, endpoint.Peers.IsRelay(neighbor.Id) ? sender : neighbor, reader.Rest);
+        return owner.Receive(origin, isFromRelay ? sender : neighbor, reader.Rest);
     }
 
     private void Abort(Predicate<Link> isOver)

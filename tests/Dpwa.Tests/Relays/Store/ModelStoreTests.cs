@@ -36,6 +36,54 @@ public sealed class ModelStoreTests
     }
 
     [Theory]
+    [InlineData(0.002)]
+    [InlineData(0.16)]
+    public void The_first_copy_of_the_relay_follows_the_training_without_another_download(double ping)
+    {
+        using var fleet = new RelayedFleet(workers: 3, ping: ping);
+        PollingWorker[] workers = fleet.StartAll();
+
+        fleet.RunUntil(() => workers[0].Dpwa.Progress > 0.5);
+
+        Assert.Single(fleet.Logs.Of(Copied));
+        Assert.InRange(fleet.ReadFile().Ledger.Coverage, 0.38, 0.52);
+    }
+
+    [Fact]
+    public void A_worker_that_joins_gets_most_of_the_model_from_a_relay_that_is_faster_than_its_peers()
+    {
+        const int length = 1_000_000;
+        using var fleet = new RelayedFleet(workers: 3) { Length = length, Steps = 2000 };
+        fleet.Cluster.Network.SetRate(1, 200_000);
+        fleet.Cluster.Network.SetRate(2, 200_000);
+        fleet.Start(1);
+        fleet.Start(2);
+        fleet.RunUntil(() => fleet.Saved.ContainedSteps > 600);
+
+        TimeSpan began = fleet.Cluster.Now;
+        PollingWorker joiner = fleet.Start(0);
+        fleet.RunUntil(() => joiner.StepsTaken > 0);
+
+        Assert.InRange(joiner.FirstWeights![1] / fleet.Workers[0].Weights[1], 0.7, 1.1);
+        Assert.InRange((fleet.Cluster.Now - began).TotalSeconds, 0, 0.7 * sizeof(float) * length / (2 * 200_000));
+    }
+
+    [Fact]
+    public void The_final_upload_shows_its_progress_and_counts_in_the_summary()
+    {
+        const int length = 1_000_000, rate = 200_000;
+        using var fleet = new RelayedFleet(workers: 2) { Length = length };
+        fleet.Cluster.Network.SetRate(0, rate);
+        PollingWorker[] workers = fleet.StartAll();
+
+        fleet.RunUntil(() => workers.All(worker => worker.HasEnded) && workers[0].Dpwa.Worker.TryLinger(TimeSpan.Zero));
+
+        Assert.InRange(fleet.Logs.Of(nameof(LogMessages.UploadsToRelay)).Length, 2, 5);
+        Assert.InRange(workers[0].Result!.Summary.UploadTime.TotalSeconds * rate / (sizeof(float) * length), 0.9, 2.5);
+        Assert.Contains("the upload to the relay took", $"{workers[0].Result!.Summary}", StringComparison.Ordinal);
+    }
+
+    [Theory]
     [InlineData(true)]
     [InlineData(false)]
     public void A_relay_that_stops_saves_the_work_that_only_it_has_or_reports_the_failure(bool isWritable)

@@ -21,10 +21,20 @@ public sealed class DuplexTests : DuplexSuite
         await socket.ConnectAsync(listener.LocalEndpoint, TestContext.Current.CancellationToken);
         using var connection = new DedicatedSocket(socket, isAccepted: false);
 
-        const int tcp = 6, congestion = 13;
-        byte[] name = new byte[16];
-        int length = socket.GetRawSocketOption(tcp, congestion, name);
-        Assert.Equal("reno", Encoding.ASCII.GetString(name, 0, length).TrimEnd('\0'));
+        Assert.Equal("reno", CongestionControlOf(socket));
+    }
+
+    [Fact]
+    public void Between_machines_TCP_uses_BBR_where_that_is_allowed()
+    {
+        const string allowed = "/proc/sys/net/ipv4/tcp_allowed_congestion_control";
+        Assert.SkipUnless(File.Exists(allowed) && File.ReadAllText(allowed).Contains("bbr"), "This system does not allow BBR.");
+        using var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
+        CongestionControl.Choose(socket, isWithinHost: true);
+
+        CongestionControl.Choose(socket, isWithinHost: false);
+
+        Assert.Equal("bbr", CongestionControlOf(socket));
     }
 
     /// <summary>Some systems, such as Windows Server 2016, lack socket options.</summary>
@@ -43,5 +53,13 @@ public sealed class DuplexTests : DuplexSuite
         using var server = new TcpDuplex(new DedicatedSocket(accepted, isAccepted: true), "client");
         client.Post([7]);
         Assert.Equal([7], await Exchange(server, [], length: 1));
+    }
+
+    private static string CongestionControlOf(Socket socket)
+    {
+        const int tcp = 6, congestion = 13;
+        byte[] name = new byte[16];
+        int length = socket.GetRawSocketOption(tcp, congestion, name);
+        return Encoding.ASCII.GetString(name, 0, length).TrimEnd('\0');
     }
 }
