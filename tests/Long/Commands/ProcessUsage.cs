@@ -22,7 +22,8 @@ internal sealed class ProcessUsage : IDisposable
 
     /// <summary>Returns the number of sockets that a process has open now. Only Linux tells.</summary>
     public static int SocketsOf(int id) => OperatingSystem.IsLinux()
-        ? new DirectoryInfo($"/proc/{id}/fd").EnumerateFiles().Count(file => file.LinkTarget?.StartsWith("socket:") is true)
+        ? new DirectoryInfo($"/proc/{id}/fd").EnumerateFiles()
+            .Count(file => file.LinkTarget?.StartsWith("socket:", StringComparison.Ordinal) is true)
         : 0;
 
     public override string ToString() =>
