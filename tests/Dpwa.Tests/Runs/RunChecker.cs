@@ -172,7 +172,7 @@ internal static class RunChecker
         if (run.Method == "sparse")
             return (30 + 6 * (delay + pingSteps)) / slowest;
 
-        // A swap takes three round trips besides its transfer.
-        return 2 * Math.Min(run.Workers.Count, 8) * (10 + delay + scenario.TransferSteps + 3 * pingSteps);
+        // A swap takes three round trips besides its transfer. A peer refuses offers meanwhile, which costs a slow worker more.
+        return 2 * Math.Min(run.Workers.Count, 8) * (10 + delay + scenario.TransferSteps + 3 * pingSteps / slowest);
     }
 }

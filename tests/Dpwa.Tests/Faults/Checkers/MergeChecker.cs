@@ -62,12 +62,13 @@ internal sealed class MergeChecker(Evidence evidence)
                 $"the merge leaves out [{string.Join(' ', missing[worker])}] instead of [{string.Join(' ', outliers)}]");
         }
 
-        // Each worker warns once of the missing ones, except that the saver has a line for each reason.
+        // Each worker warns once of the missing ones, except that a saver has a line for each reason.
         int warnings = evidence.Plan.Logs.Of(nameof(LogMessages.RunEndedShort)).Count(line => !$"{line}".Contains("The model lacks"));
         int warners = missing.Count(some => some.Length > 0);
-        MergeResult? saver = results.FirstOrDefault(result => result is { Saves: true });
-        int reasons = saver?.Summary.Missed.CountBy(one => one.Contribution).Count() ?? 0;
-        Assert.Equal(warners + Math.Max(0, reasons - 1), warnings);
+        int furtherLines = results
+            .Where(result => result is { Saves: true })
+            .Sum(saver => saver!.Summary.Missed.CountBy(one => one.Contribution).Skip(1).Count());
+        Assert.Equal(warners + furtherLines, warnings);
         evidence.Count(Occurrence.OutlierInMerge, isObvious);
     }
 
