@@ -15,7 +15,9 @@ public sealed class DigitsTests : CommandTest
 
         JsonElement[] results = await DigitsRun.RunAsync(Folder.Location, setting: "", pause: 0, steps: 100, run =>
         {
-            Assert.Matches(@"\| Done: (.*\n){3}dpwa \| w\d passed the final model to your program\s*$", run.OutputText);
+            // The run takes milliseconds, so a worker that the system pauses misses much of it, and the summary then warns of that.
+            const string lines = @"\| Done: (.*\n){3}", warnings = @"(dpwa \| Warning: .*\n)*";
+            Assert.Matches(lines + warnings + @"dpwa \| w\d passed the final model to your program\s*$", run.OutputText);
             Assert.DoesNotContain("Done: ", run.ErrorText);
         });
 
