@@ -168,21 +168,26 @@ public sealed class SparseEndTests : IDisposable
 
     /// <summary>The peer diverges during an outage, and publishes those updates afterwards.</summary>
     [Theory]
-    [InlineData(17)]
+    [InlineData(20)]
     [InlineData(14)] // The two have only just reconnected.
     public void A_peer_is_an_outlier_for_the_updates_that_the_saver_has_rejected(int healthySteps)
     {
         using var fleet = new SparseFleet(2);
         fleet.Run(worker => worker.TrainAsync(60, rate: 0.005f));
-        fleet.Partitions.Add(new NetworkPartition(0, 0, fleet.Cluster.Now, fleet.Cluster.Now + 30 * SlowStep));
+        float[] before = [.. fleet[0].Weights];
+
+        // After 30 steps, the first of these updates would be so close to the filter's limit that its timing decides.
+        const int outageSteps = 34;
+        fleet.Partitions.Add(new NetworkPartition(0, 0, fleet.Cluster.Now, fleet.Cluster.Now + outageSteps * SlowStep));
         fleet.Run(async worker =>
         {
-            await worker.TrainAsync(30, rate: worker.Index == 0 ? 0.005f : 0.13f);
+            await worker.TrainAsync(outageSteps, rate: worker.Index == 0 ? 0.005f : 0.13f);
             await worker.TrainAsync(healthySteps, rate: 0.005f);
             await worker.MergeAsync();
         });
 
         Assert.Equal(Contribution.Outlier, fleet[0].Result.Summary.Workers[1].Contribution);
+        Assert.InRange(Distance(fleet[0].Weights, before) / Norm(before), 0, 0.05);
     }
 
     [Theory]
