@@ -90,6 +90,46 @@ public sealed class BroadcastForwarderTests
         Assert.All(workers[..2], worker => Assert.Equal(0, DecisionsOf(worker).MissedShare));
     }
 
+    [Fact]
+    public void The_last_broadcasts_of_a_lost_worker_still_reach_a_receiver_that_is_behind()
+    {
+        using var fleet = new RelayedFleet(workers: 3, keeps: false, ping: 0.04) { Length = 300_000 };
+        for (int rank = 0; rank < 3; rank++)
+            fleet.Cluster.Network.SetRate(rank, 100_000);
+        PollingWorker[] workers = fleet.StartAll();
+        fleet.Cluster.Run(Window);
+
+        fleet.Cluster.Freeze(2, frozen: true);
+        fleet.Cluster.Run(TimeSpan.FromSeconds(1));
+        fleet.Cluster.Kill(0);
+        fleet.Cluster.Freeze(2, frozen: false);
+        fleet.Cluster.Run(Window);
+
+        Assert.Equal(WeightsOfFirst(workers[1]), WeightsOfFirst(workers[2]));
+
+        static float[] WeightsOfFirst(PollingWorker worker) => [.. worker.Weights.Where((_, index) => index % 3 == 0)];
+    }
+
+    [Fact]
+    public void A_peer_that_opens_its_port_before_its_first_step_gets_its_broadcasts_directly()
+    {
+        using var fleet = new RelayedFleet(workers: 3, keeps: false);
+        PollingWorker[] workers = fleet.StartAll();
+        workers[2].IsLoading = true;
+        fleet.Cluster.IsDropped = (_, to) => to == 2;
+        fleet.Cluster.Run(Window);
+
+        // The late worker cannot dial the others itself, so they must try again.
+        fleet.Cluster.IsDropped = (from, to) => from == 2 && to < 2;
+        workers[2].IsLoading = false;
+        fleet.Cluster.Run(Window);
+        long forwarded = fleet.Relay.BytesForwarded;
+        fleet.Cluster.Run(Window);
+
+        Assert.All(workers, worker => Assert.Equal(2, Inside.SourcesOf(worker.Dpwa)));
+        Assert.Equal(forwarded, fleet.Relay.BytesForwarded);
+    }
+
     /// <summary>Each worker also has its two streams, and the request for its calls.</summary>
     [Fact]
     public void Workers_behind_NAT_keep_only_two_circuits_each()

@@ -53,7 +53,9 @@ internal sealed class FrameSender(WorkerContext context, Upload upload, IDuplex 
             bool isDelivered = await TrySendBatchAsync(watchdog).ConfigureAwait(false);
             _batch.ForEach(static frame => frame.Dispose());
             _batch.Clear();
-            if (!isDelivered)
+
+            // The outbox may already be timing a batch of the next stream, which this receipt says nothing about.
+            if (!isDelivered || _isRetired)
                 return;
             outbox.Delivered(context.Now);
             keepAliveAt = context.Now + context.Options.Timeout;

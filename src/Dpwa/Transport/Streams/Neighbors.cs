@@ -160,6 +160,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             if (_all[peer].Sender != sender)
                 return;
             _all[peer].Sender = null;
+            _all[peer].Told = null;
             _all[peer].Outbox.Clear();
         }
     }
@@ -279,7 +280,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             double comparable = LeastComparableBandwidth(subscribers);
             foreach (Neighbor subscriber in subscribers)
             {
-                Queue(subscriber, frame.Share(), SetsPace(subscriber, comparable), MaxForwardedBytes);
+                Queue(subscriber, frame.Share(), IsComparable(subscriber, comparable), MaxForwardedBytes);
                 BytesForwarded += broadcast.Length;
             }
         }
@@ -295,7 +296,8 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             double seconds = 0;
             foreach (Neighbor subscriber in subscribers)
             {
-                if (SetsPace(subscriber, comparable))
+                // If the origin waited for one that has stopped, its own queue would overflow, and all subscribers would lose packets.
+                if (IsComparable(subscriber, comparable) && !subscriber.Outbox.IsOverdue(context.Now))
                     seconds = Math.Max(seconds, subscriber.Outbox.Excess(context.Now));
             }
 
@@ -341,10 +343,9 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
         return count == 0 ? 0 : bandwidths[count / 2] / MaxSlowdown;
     }
 
-    /// <summary>Returns true if the origin of a broadcast is slowed down for a subscriber; otherwise, false.</summary>
-    /// <remarks>If it waited for one that has stopped, its own queue would overflow, and all subscribers would lose packets.</remarks>
-    private bool SetsPace(Neighbor subscriber, double comparable) =>
-        BandwidthOf(subscriber) is > 0 and var bandwidth && bandwidth >= comparable && !subscriber.Outbox.IsOverdue(context.Now);
+    /// <summary>Returns true if a subscriber's bandwidth is known, and reaches the least comparable one; otherwise, false.</summary>
+    private bool IsComparable(Neighbor subscriber, double least) =>
+        BandwidthOf(subscriber) is > 0 and var bandwidth && bandwidth >= least;
 
     /// <summary>Returns the bytes per second that a stream could carry for each worker whose packets it carries.</summary>
     private double BandwidthOf(Neighbor hop) => hop.Outbox.Bandwidth(context.Now) / hop.Origins;

@@ -1,4 +1,5 @@
 using Dpwa.Execution;
+using Dpwa.Peers;
 
 namespace Dpwa.Transport.Streams;
 
@@ -12,6 +13,7 @@ internal sealed class RelayedPeers(WorkerContext context, IRunCheck check)
     /// <summary>The last time at which each peer was admitted, or was not known to train.</summary>
     private readonly Dictionary<ulong, TimeSpan> _accountedAt = [];
     private volatile ulong[] _admitted = [];
+    private volatile ulong[] _trusted = [];
     private volatile ulong[] _missing = [];
 
     /// <inheritdoc cref="IRunCheck.Header"/>
@@ -20,13 +22,20 @@ internal sealed class RelayedPeers(WorkerContext context, IRunCheck check)
     /// <summary>The peers that the relay hears, and that belong to this worker's run.</summary>
     public ulong[] Admitted => _admitted;
 
+    /// <summary>Returns true if a peer is admitted, or was until it left the relay, which may still have its last packets.</summary>
+    public bool Trusts(ulong peer) => _trusted.Contains(peer);
+
     /// <summary>Returns true if a peer trains, but has long been missing at this relay, as when it can reach only another one.</summary>
     public bool NeedsCircuit(ulong peer) => _missing.Contains(peer);
 
     public void Update(Routes ofRelay)
     {
         OwnHeader = check.Header;
-        _admitted = [.. ofRelay.Heard.Zip(ofRelay.HeardHeaders).Where(IsAdmitted).Select(worker => worker.First)];
+        ulong[] admitted = [.. ofRelay.Heard.Zip(ofRelay.HeardHeaders).Where(IsAdmitted).Select(worker => worker.First)];
+        foreach (ulong newcomer in admitted.Except(_admitted))
+            RetryDirectRoute(newcomer);
+        _admitted = admitted;
+        _trusted = [.. _trusted.Except(ofRelay.Heard), .. admitted];
 
         TimeSpan now = context.Now;
         foreach (ulong peer in context.Peers.Ids)
@@ -36,6 +45,13 @@ internal sealed class RelayedPeers(WorkerContext context, IRunCheck check)
         }
 
         _missing = [.. _accountedAt.Keys.Where(peer => now - _accountedAt[peer] > 2 * context.Options.Timeout)];
+    }
+
+    /// <summary>A direct attempt may have failed only because the peer was not listening yet.</summary>
+    private void RetryDirectRoute(ulong id)
+    {
+        if (context.Peers.Record(id) is { Route: PeerRoute.Relayed } peer)
+            peer.Route = PeerRoute.None;
     }
 
     private bool IsAdmitted((ulong Id, byte[] Header) worker) =>

@@ -61,26 +61,11 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner, Relaye
 
     public void ResetMissedShare() => _sequences.Reset();
 
-    public void Start() => endpoint.RunInBackground(async () =>
+    public void Start()
     {
         endpoint.Connections.AreCircuitsIdle = relayed is not null;
-        while (IsRunning)
-        {
-            PeerRecord? relay = relayed is null ? null : endpoint.Peers.Relay?.Record;
-            relayed?.Update(_neighbors.RoutesOfRelay);
-            bool isDialing = IsDialing();
-            foreach (ulong id in endpoint.Peers.Ids.Take(GossipMethods.MaxOneWayWorkers))
-                DialIfMissing(id, isDialing);
-            if (relay is not null)
-                DialIfMissing(relay.Id, isDialing);
-            Abort(link => IsObsolete(link, relay));
-            _neighbors.UpdateRoutes(relayed);
-
-            TimeSpan pause = Math.Min(endpoint.Peers.Count, GossipMethods.MaxOneWayWorkers) * PausePerPeer;
-            await endpoint.PauseAsync(pause).ConfigureAwait(false);
-            await _alarm.WaitAsync(Tick - pause).ConfigureAwait(false);
-        }
-    });
+        endpoint.RunInBackground(RunAsync);
+    }
 
     public void Close()
     {
@@ -113,6 +98,27 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner, Relaye
         if (!sends)
             _alarm.Ring();
         await ServeAsync(link, peer, sends).ConfigureAwait(false);
+    }
+
+    /// <summary>Opens the missing streams, ends the obsolete ones and updates the routes, until the mesh is closed.</summary>
+    private async Task RunAsync()
+    {
+        while (IsRunning)
+        {
+            PeerRecord? relay = relayed is null ? null : endpoint.Peers.Relay?.Record;
+            relayed?.Update(_neighbors.RoutesOfRelay);
+            bool isDialing = IsDialing();
+            foreach (ulong id in endpoint.Peers.Ids.Take(GossipMethods.MaxOneWayWorkers))
+                DialIfMissing(id, isDialing);
+            if (relay is not null)
+                DialIfMissing(relay.Id, isDialing);
+            Abort(link => IsObsolete(link, relay));
+            _neighbors.UpdateRoutes(relayed);
+
+            TimeSpan pause = Math.Min(endpoint.Peers.Count, GossipMethods.MaxOneWayWorkers) * PausePerPeer;
+            await endpoint.PauseAsync(pause).ConfigureAwait(false);
+            await _alarm.WaitAsync(Tick - pause).ConfigureAwait(false);
+        }
     }
 
     /// <summary>Returns true if a stream leads to a relay that another has replaced, to a removed peer, or is a needless circuit.</summary>
@@ -286,7 +292,7 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner, Relaye
 
         // The relay may not know yet that a worker of another run has taken this name.
         bool isFromRelay = endpoint.Peers.IsRelay(neighbor.Id);
-        if (isFromRelay && relayed?.Admitted.Contains(origin) is not true)
+        if (isFromRelay && relayed?.Trusts(origin) is not true)
             return true;
         if (!_sequences.IsNew(origin, sequence))
             return true;
