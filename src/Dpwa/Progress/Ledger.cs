@@ -30,6 +30,9 @@ internal sealed class Ledger
     /// <summary>The number of steps per worker by which one plan must be ahead of another to win for that reason.</summary>
     private const int ClearLead = 32;
 
+    /// <summary>The same in chunks. A chunk lasts from one exchange to the next, so a peer's ledger may be that much too old.</summary>
+    private const int ClearChunks = 2;
+
     /// <summary>A number of missing steps that is not worth a delay of the run.</summary>
     private const double FewSteps = 10;
 
@@ -313,10 +316,11 @@ internal sealed class Ledger
 
     /// <summary>
     /// The progress in units so coarse that workers which started together usually tie: percent for per-worker data sets, and
-    /// otherwise <see cref="ClearLead"/> steps of each worker.
+    /// otherwise <see cref="ClearLead"/> steps of each worker, or <see cref="ClearChunks"/> chunks if that is more.
     /// </summary>
-    private long CoarseProgress =>
-        Plan.Terms.Data == DataKind.Own ? 100 * SamplesRead / Total : SamplesRead / ClearLead / Plan.WorldSize / Plan.Batch;
+    private long CoarseProgress => Plan.Terms.Data == DataKind.Own
+        ? 100 * SamplesRead / Total
+        : SamplesRead / Plan.WorldSize / Math.Max((long)ClearLead * Plan.Batch, ClearChunks * Plan.Chunk);
 
     private static long Sum(uint[] counters)
     {

@@ -57,9 +57,12 @@ internal sealed class ClusterPlan
 
         // Whole models are averaged after a short partition. Only a long one ends in a state transfer.
         int stretch = isFirstFast && !HasOneWayMethod && seed % 2 == 0 ? 7 : 1;
+
+        // On a long path, the larger jitter now and then outlasts the timeout, which is a fault.
+        double jitter = hasFaults ? 0.5 : 0.25;
         Network = new()
         {
-            Latency = Distribution.LogNormal(Ping / 2, 0.5),
+            Latency = Distribution.LogNormal(Ping / 2, jitter),
             BytesPerSecond = HasSlowLink ? 8_000 : default(Distribution?),
 
             // Groups that are apart from the start share no steps, and have different numbers of them.

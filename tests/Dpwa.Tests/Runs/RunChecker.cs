@@ -152,7 +152,7 @@ internal static class RunChecker
             yield return $"the schedule moves by {jumps[0]} to {jumps[jumps.Length * 99 / 100]} in a step";
     }
 
-    /// <summary>Returns the time in which the workers have read samples again, in steps of the fastest.</summary>
+    /// <summary>Returns the time in which the workers have read samples again, in steps of a worker that is not slowed down.</summary>
     private static double RepeatedSteps(SimulatedRun run) =>
         (run.Workers.Sum(worker => worker.Samples) - run.SaveInFile.Summary.SamplesRead)
         / run.Workers.Sum(worker => worker.Batch * worker.Speed);
@@ -173,6 +173,7 @@ internal static class RunChecker
             return (30 + 6 * (delay + pingSteps)) / slowest;
 
         // A swap takes three round trips besides its transfer. A peer refuses offers meanwhile, which costs a slow worker more.
-        return 2 * Math.Min(run.Workers.Count, 8) * (10 + delay + scenario.TransferSteps + 3 * pingSteps / slowest);
+        double fastest = run.Workers.Max(worker => worker.Speed);
+        return 2 * Math.Min(run.Workers.Count, 8) * (10 + delay / fastest + scenario.TransferSteps + 3 * pingSteps / slowest);
     }
 }

@@ -21,6 +21,11 @@ public class RunScenarioTests
     public void Seeds_that_have_failed_on_a_long_path_pass(string scenario, int seed) =>
         AssertPasses(RunScenario.All[scenario], seed, ping: 0.08);
 
+    /// <summary>In lockstep, the same worker answers each offer, with the ledger of its last exchange.</summary>
+    [Fact]
+    public void Workers_that_rarely_exchange_agree_on_one_plan() =>
+        AssertPasses(RunScenario.All["every 100"] with { MaxReadTwice = 0.1 }, seed: 7100003, ping: 0.08);
+
     [Theory]
     [InlineData("everything", 3)]
     [InlineData("NAT, slow", 8)]
