@@ -140,11 +140,18 @@ internal sealed class HeartbeatSender
         bool sendsOwnEntry = _pacing.TakeOwnEntry();
         return new(
             audience,
-            OwnEntry: sendsOwnEntry ? Encode(MessageType.HeartbeatReply, message with { Entries = [message.Entries[0]] }) : null,
+            OwnEntry: sendsOwnEntry ? Encode(MessageType.HeartbeatReply, WithOnlyOwnEntry(message)) : null,
             WholeTable: sendsTable ? Encode(MessageType.Heartbeat, message) : [],
             message.Entries.Count,
             table.Ticks,
             table.RecentlyHeard());
+    }
+
+    /// <summary>A peer that heard of a save before the saver's announcement would conclude that the run has ended without it.</summary>
+    private static MembershipMessage WithOnlyOwnEntry(MembershipMessage message)
+    {
+        bool hasAnnounced = message.Entries[0].Entry.Announced is not null;
+        return message with { Entries = [message.Entries[0]], Saved = hasAnnounced ? message.Saved : null };
     }
 
     private void Tick(MembershipTable table)

@@ -110,6 +110,8 @@ internal static class RunChecker
             yield return "a connected worker has waited in vain for the final model";
         if (run.Scenario.BreaksConnections || run.Scenario.HasFaults)
             yield break;
+        if (run.Workers.Find(worker => worker.Result?.Summary.Outcome == RunOutcome.AlreadyEnded) is { } uninformed)
+            yield return $"{uninformed.Name} has trained to the end, but got no summary";
         if (run.Saves is not [{ Worker.Rank: 0 } only])
             yield return $"the savers are {string.Join(", ", run.Saves.Select(save => $"w{save.Worker.Rank + 1}"))}";
         else if (only.Summary.Workers.Any(IsLeftOut))

@@ -26,6 +26,16 @@ public class RunScenarioTests
     public void Workers_that_rarely_exchange_agree_on_one_plan() =>
         AssertPasses(RunScenario.All["every 100"] with { MaxReadTwice = 0.1 }, seed: 7100003, ping: 0.08);
 
+    [Fact]
+    public void A_worker_without_a_link_to_the_saver_gets_the_summary()
+    {
+        using var run = new SimulatedRun(new RunScenario { WorldSize = 10, Shapes = [NetworkShape.Chain], Methods = ["sparse"] }, seed: 5);
+
+        run.Run();
+
+        Assert.All(run.Workers, worker => Assert.Equal(RunOutcome.Completed, worker.Result!.Summary.Outcome));
+    }
+
     [Theory]
     [InlineData("everything", 3)]
     [InlineData("NAT, slow", 8)]
