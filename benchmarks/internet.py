@@ -8,8 +8,8 @@ that keeps the model. The rows "direct" have open ports, the same delay from wor
 no loss. PACKAGE is the folder of another version of the package dpwa, to compare with.
 
 A row takes two to six minutes. The results are kept in internet/results.json, so delete its entries
-to repeat them. --check makes two short runs instead, and exits with 1 if they repeat more than 8 %
-of their samples or their model learns too little.
+to repeat them. --check makes a few short runs instead. It exits with 1 if they repeat more than 8 %
+of their samples, if their model learns too little, or if no warning names heavy packet loss.
 
 The machines are network namespaces, so this needs Linux, root and iproute2.
 """
@@ -58,6 +58,7 @@ ALONE = "One process"
 CHECKED_ROWS = ["far", "far, without BBR"]
 CHECKED_STEPS = 600
 MAX_REPEATED = 0.08
+HEAVY_LOSS = FAR._replace(loss=0.02, forbids_bbr=True)
 
 
 class Result(TypedDict):
@@ -92,6 +93,11 @@ def start_relay(
     return token
 
 
+def join_command(token: str, machine: Machine, program: list[str]) -> list[str]:
+    options = ["--no-pin", "--join", token, "--address", f"{machine.address}:{PORT}"]
+    return ["-m", "dpwa", "run", *options, *program]
+
+
 def train(row: str, text: Path, steps: int, package: Path | None = None) -> Result:
     """Makes one run. Its logs are kept if it fails."""
     folder = Path(tempfile.mkdtemp(prefix="dpwa-internet-"))
@@ -104,8 +110,7 @@ def train(row: str, text: Path, steps: int, package: Path | None = None) -> Resu
             commands = [[*program, "--alone"]]
         else:
             token = start_relay(stack, server, folder, package)
-            run = ["-m", "dpwa", "run", "--no-pin", "--join", token, "--address"]
-            commands = [[*run, f"{machine.address}:{PORT}", *program] for machine in machines]
+            commands = [join_command(token, machine, program) for machine in machines]
 
         began = time.monotonic()
         workers = {folder / f"machine{i + 1}": machines[i] for i in range(len(commands))}
@@ -168,8 +173,31 @@ def print_table(options: argparse.Namespace) -> None:
         print(f"| {row} | {' | '.join(cells(versions))} |", flush=True)
 
 
+def warning_beside_lossy_peers(text: Path) -> str:
+    """Returns the warning about the network on a machine whose own line is good, if it gets one."""
+    program = [f"{HERE / 'train.py'}", f"{text.resolve()}", f"{STEPS}"]
+    with contextlib.ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        lines = [CLOUD._replace(forbids_bbr=True), HOME, HEAVY_LOSS, HEAVY_LOSS]
+        server, *machines = Network(stack, lines).machines
+        token = start_relay(stack, server, folder, package=None)
+        processes = []
+        for machine in machines:
+            command = join_command(token, machine, program)
+            processes.append(start(machine, folder / machine.address, None, *command))
+            stack.callback(processes[-1].wait)
+            stack.callback(processes[-1].kill)
+
+        while processes[0].poll() is None:
+            for line in (folder / machines[0].address / "log").read_text().splitlines():
+                if "learn little from each other" in line:
+                    return line
+            time.sleep(1)
+    return "none"
+
+
 def check(text: Path) -> bool:
-    """Returns whether short runs on the far lines read each sample about once, and learn."""
+    """Returns whether short runs on far lines read each sample about once, learn, and warn."""
     reference = train("1 ms", text, CHECKED_STEPS)
     print("1 ms:", ", ".join(cells([reference])))
     has_passed = True
@@ -178,7 +206,11 @@ def check(text: Path) -> bool:
         is_good = result["repeated"] <= MAX_REPEATED and result["loss"] <= 1.05 * reference["loss"]
         print(f"{row}:", ", ".join(cells([result])), "" if is_good else "FAILED")
         has_passed &= is_good
-    return has_passed
+
+    warning = warning_beside_lossy_peers(text)
+    names_loss = "Packet loss" in warning
+    print("The warning beside lossy peers:", warning, "" if names_loss else "FAILED")
+    return has_passed and names_loss
 
 
 def main() -> None:

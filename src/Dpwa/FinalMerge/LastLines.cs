@@ -72,7 +72,7 @@ internal static class LastLines
         if (run.MissingShare >= MinMissingShare && run.MissingShare * run.Workers.Sum(worker => worker.Steps) > MinMissingSteps)
             yield return Invariant($"The model lacks about {100 * run.MissingShare:0} % of the updates.");
         if (run.HasSlowLink)
-            yield return "On a link this slow, one machine may learn as much in that time.";
+            yield return "On such a network, one machine may learn as much in that time.";
         if (run.HasMixedData)
             yield return $"The workers' data differed, so check the model. Likely causes: {Wording.Current.CausesOfOtherData}.";
         if (run.SilenceWarning is { } warning)

@@ -220,18 +220,17 @@ internal static partial class LogMessages
     [LoggerMessage(
         296,
         LogLevel.Warning,
-        "Packet loss slows the link down: it loses {Percent:0.##} % of its packets, and this worker trains about {Steps:N0} steps in the "
-            + "time that it needs to upload its weights once. The workers then learn little from each other. Allow the congestion control "
-            + "BBR on every machine and on the relay (see 'Long and lossy lines' in the guide to networks), or use a cable instead of "
-            + "Wi-Fi.")]
-    public static partial void LinkIsLossy(this ILogger logger, double percent, double steps);
+        "Packet loss on this machine's line or on a peer's slows the updates down: this worker trains about {Steps:N0} steps in the time "
+            + "that it needs to send its weights once. The workers then learn little from each other. Allow the congestion control BBR on "
+            + "every machine and on the relay (see 'Long and lossy lines' in the guide to networks), or use a cable instead of Wi-Fi.")]
+    public static partial void LinkIsLossy(this ILogger logger, double steps);
 
     [LoggerMessage(
         297,
         LogLevel.Warning,
         "The peers are too far away for such short steps: a round trip takes {Milliseconds:N0} ms, or about {Steps:N0} steps, so their "
-            + "updates arrive late. More bandwidth does not help. Use larger batches or gradient accumulation, or a relay that is closer "
-            + "to the workers.")]
+            + "updates arrive late. More bandwidth does not help. Use larger batches or gradient accumulation, or a relay that lies "
+            + "between the workers.")]
     public static partial void PeersAreFarAway(this ILogger logger, double milliseconds, double steps);
 
     [LoggerMessage(292, LogLevel.Error, "{Why}")]
@@ -249,8 +248,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         298,
         LogLevel.Information,
-        "This worker missed {Percent:0.#} % of the updates long ago. Later ones replace most of them, so the final merge does not download "
-            + "a peer's model. To download one, turn off the policy 'keep_old_gaps'.")]
+        "This worker missed {Percent:0.#} % of the updates earlier in the run. That is usually harmless, because later updates replace "
+            + "most of them, so the final merge does not download a peer's model (policy 'keep_old_gaps').")]
     public static partial void MergeKeepsOldGaps(this ILogger logger, double percent);
 
     [LoggerMessage(213, LogLevel.Warning, "This worker could not pass all of its last updates on before leaving, because {Reason}.")]

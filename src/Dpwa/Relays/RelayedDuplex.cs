@@ -16,7 +16,7 @@ internal sealed class RelayedDuplex(IDuplex toRelay, string peer, Action dispose
 
     public HandshakeStage Stage => HandshakeStage.Authenticated;
 
-    public double PacketLoss => toRelay.PacketLoss;
+    public bool IsLossy => toRelay.IsLossy;
 
     public void Post(ReadOnlySpan<byte> message) => toRelay.Post(message);
 

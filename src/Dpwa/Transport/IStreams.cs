@@ -41,8 +41,8 @@ internal interface ILinkSpeeds
     /// <summary>The longest round trip of a stream, without any queue. Through a relay, it counts twice.</summary>
     TimeSpan RoundTrip { get; }
 
-    /// <summary>The largest <see cref="Rpc.IDuplex.PacketLoss"/> of a stream.</summary>
-    double PacketLoss { get; }
+    /// <summary>Whether a stream of this worker or of a forwarder <see cref="Rpc.IDuplex.IsLossy"/>.</summary>
+    bool IsLossy { get; }
 
     /// <summary>Returns the bytes per second that all streams together can carry, if each is as fast as the median one.</summary>
     double UsualRate();

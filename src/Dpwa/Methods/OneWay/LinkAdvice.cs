@@ -23,9 +23,6 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
     /// <summary>A shorter round trip is that of a local network, where it is the steps that are too short.</summary>
     private static readonly TimeSpan MinLongRoundTrip = TimeSpan.FromMilliseconds(20);
 
-    /// <summary>From this share of lost packets on, the usual congestion control leaves most of a long link idle.</summary>
-    private const double HarmfulLoss = 0.0005;
-
     /// <summary>The time for which the link must look slow. Its estimate starts low, and falls during a short congestion.</summary>
     private static readonly TimeSpan MinSlowTime = TimeSpan.FromSeconds(20);
 
@@ -59,11 +56,10 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
         policies.HasSlowLink = true;
         double roundedSteps = 100 * Math.Round(transferSteps / 100);
         bool isAtUploadLimit = 2 * bytesPerSecond >= context.Options.MaxUploadBytesPerSecond;
-        double loss = isAtUploadLimit ? 0 : links.PacketLoss;
         if (isFar)
             context.Log.PeersAreFarAway(roundTrip.TotalMilliseconds, roundTripSteps);
-        else if (loss >= HarmfulLoss)
-            context.Log.LinkIsLossy(100 * loss, roundedSteps);
+        else if (links.IsLossy && !isAtUploadLimit)
+            context.Log.LinkIsLossy(roundedSteps);
         else
             context.Log.LinkIsSlow(roundedSteps);
     }

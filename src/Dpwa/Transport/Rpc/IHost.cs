@@ -38,8 +38,8 @@ internal interface IDuplex : IDisposable
     /// <summary>Whether a relay carries the connection, so that its end says nothing about the peer.</summary>
     bool IsRelayed => false;
 
-    /// <summary>The share of the packets so far that were lost although the path is not full; 0 if that is not known.</summary>
-    double PacketLoss => 0;
+    /// <summary>Whether this side is known to have lost many of its packets, although the path is not full.</summary>
+    bool IsLossy => false;
 
     /// <summary>A key for the remote machine, so that a flood evicts its own connections first.</summary>
     ulong Source => 0;

@@ -18,7 +18,11 @@ internal static class CongestionControl
     private const int SegmentsField = 39;
 
     /// <summary>The ratio to the shortest round trip above which a router's queue is filling, which explains any loss.</summary>
-    private const double MaxQueueing = 1.5;
+    /// <remarks>The jitter of a mobile line alone reaches 1.5.</remarks>
+    private const double MaxQueueing = 2;
+
+    /// <summary>From this share of lost packets on, the usual congestion control leaves most of a long link idle.</summary>
+    private const double HarmfulLoss = 0.0005;
 
     /// <summary>Asks for BBR between machines, and for Reno within one. If that is not allowed, the system's default stays.</summary>
     /// <remarks>
@@ -40,11 +44,11 @@ internal static class CongestionControl
         }
     }
 
-    /// <inheritdoc cref="Rpc.IDuplex.PacketLoss"/>
-    public static double PacketLossOf(Socket socket)
+    /// <inheritdoc cref="Rpc.IDuplex.IsLossy"/>
+    public static bool IsLossy(Socket socket)
     {
         if (!OperatingSystem.IsLinux())
-            return 0;
+            return false;
         Span<uint> info = stackalloc uint[SegmentsField + 1];
         info.Clear();
         try
@@ -53,10 +57,10 @@ internal static class CongestionControl
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {
-            return 0;
+            return false;
         }
 
         bool isPathFull = info[RoundTripField] > MaxQueueing * info[ShortestRoundTripField];
-        return isPathFull || info[SegmentsField] == 0 ? 0 : (double)info[RetransmissionsField] / info[SegmentsField];
+        return !isPathFull && info[RetransmissionsField] > HarmfulLoss * info[SegmentsField];
     }
 }

@@ -19,7 +19,7 @@ internal sealed class TcpDuplex(NonBlockingSocket socket, string remote) : IDupl
 
     public ulong Source => socket.Source;
 
-    public double PacketLoss => CongestionControl.PacketLossOf(socket.Socket);
+    public bool IsLossy => CongestionControl.IsLossy(socket.Socket);
 
     public void Post(ReadOnlySpan<byte> message)
     {

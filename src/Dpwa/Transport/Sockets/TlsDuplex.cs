@@ -45,7 +45,7 @@ internal sealed class TlsDuplex : IDuplex
 
     public ulong Source => _socket.Source;
 
-    public double PacketLoss => CongestionControl.PacketLossOf(_socket.Socket);
+    public bool IsLossy => CongestionControl.IsLossy(_socket.Socket);
 
     public HandshakeStage Stage
     {

@@ -20,8 +20,8 @@ internal sealed class FrameSender(WorkerContext context, Upload upload, IDuplex 
     /// <summary>The time at which the stream was opened.</summary>
     public TimeSpan Since { get; } = context.Now;
 
-    /// <inheritdoc cref="IDuplex.PacketLoss"/>
-    public double PacketLoss => duplex.PacketLoss;
+    /// <inheritdoc cref="IDuplex.IsLossy"/>
+    public bool IsLossy => duplex.IsLossy;
 
     /// <summary>Says that the outbox has a new frame.</summary>
     public void Wake() => _alarm.Ring();

@@ -60,12 +60,12 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
 
     public TimeSpan RoundTrip { get; private set; }
 
-    public double PacketLoss
+    public bool IsLossy
     {
         get
         {
             lock (_lock)
-                return _all.Values.Select(neighbor => neighbor.Sender?.PacketLoss ?? 0).DefaultIfEmpty().Max();
+                return _all.Values.Any(neighbor => neighbor.Routes.IsLossy || neighbor.Sender is { IsLossy: true });
         }
     }
 
@@ -222,6 +222,8 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             if (Array.TrueForAll(headers, header => header is []))
                 headers = [];
 
+            // Only the sender of a stream sees its losses, and a forwarder's losses slow the origins down too.
+            bool isLossy = _all.Values.Any(neighbor => neighbor is { Routes.Wanted.Length: > 0, Sender.IsLossy: true });
             HashSet<ulong> routed = [.. heard, context.Id];
             if (relayed is not null && Relay is { Sender: not null } relay)
                 SendRoutes(relay, new Routes(Heard: [], Claim(relayed.Admitted, routed)) { Header = relayed.OwnHeader });
@@ -229,7 +231,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             {
                 ulong[] subscribers = [.. _all.Keys.Where(other => _all[other].Wants(id)).Take(GossipMethods.MaxOneWayWorkers)];
                 ulong[] wanted = Claim(neighbor.Routes.Heard, routed);
-                SendRoutes(neighbor, new Routes(heard, wanted) { Subscribers = subscribers, HeardHeaders = headers });
+                SendRoutes(neighbor, new Routes(heard, wanted) { Subscribers = subscribers, HeardHeaders = headers, IsLossy = isLossy });
             }
 
             _sources = routed.Count - 1;

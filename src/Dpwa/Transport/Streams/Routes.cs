@@ -21,6 +21,9 @@ internal sealed record Routes(ulong[] Heard, ulong[] Wanted)
     /// <summary>The <see cref="Header"/> of each worker in <see cref="Heard"/> if the sender is a relay; otherwise, empty.</summary>
     public byte[][] HeardHeaders { get; init; } = [];
 
+    /// <summary>Whether a stream on which the sender forwards broadcasts <see cref="Rpc.IDuplex.IsLossy"/>.</summary>
+    public bool IsLossy { get; init; }
+
     /// <summary>Reads untrusted bytes. Returns null if they are invalid.</summary>
     public static Routes? TryDecode(ReadOnlySpan<byte> bytes) => Protobuf.TryDecode(bytes, Schema.Routes.Parser, From);
 
@@ -31,10 +34,11 @@ internal sealed record Routes(ulong[] Heard, ulong[] Wanted)
         Subscribers = { Subscribers },
         Header = ByteString.CopyFrom(Header),
         HeardHeaders = { HeardHeaders.Select(header => ByteString.CopyFrom(header)) },
+        IsLossy = IsLossy,
     });
 
     public bool IsSameAs(Routes? other) =>
-        other is not null
+        other?.IsLossy == IsLossy
         && Heard.SequenceEqual(other.Heard)
         && Wanted.SequenceEqual(other.Wanted)
         && Subscribers.SequenceEqual(other.Subscribers)
@@ -52,6 +56,7 @@ internal sealed record Routes(ulong[] Heard, ulong[] Wanted)
             Subscribers = [.. fields.Subscribers],
             Header = fields.Header.ToByteArray(),
             HeardHeaders = [.. fields.HeardHeaders.Select(header => header.ToByteArray())],
+            IsLossy = fields.IsLossy,
         };
     }
 }
