@@ -40,6 +40,7 @@ public sealed class RelayScaleTests : TokenTest
         await Task.WhenAny(run, relay.ExitCodeAsync());
         ITestOutputHelper output = TestContext.Current.TestOutputHelper!;
         output.WriteLine($"{count} workers: {idleConnections:0.0} connections each during the training; at most {usage}");
+        output.WriteLine($"Warnings of the workers: {logs.Warnings.Length} {string.Join(", ", logs.Warnings.CountBy(line => line.Event))}");
 
         Assert.True(run.IsCompleted, "the relay has exited");
         Assert.All(await run, merge => Assert.Empty(merge.Missing));
