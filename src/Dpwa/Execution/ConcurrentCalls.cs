@@ -14,7 +14,7 @@ internal static class ConcurrentCalls
     /// <param name="atOnce">The maximum number of concurrent calls.</param>
     /// <param name="call">The call.</param>
     /// <param name="skipsSlow">
-    /// true to return without the calls that take much longer than the faster half, and longer than the timeout. They keep running.
+    /// true to return without the calls that take a timeout longer than the pace of the faster half explains. They keep running.
     /// </param>
     public static async ValueTask<T[]> WhereAsync<T>(
         this WorkerContext context, IReadOnlyList<T> items, int atOnce, Func<T, Task<bool>> call, bool skipsSlow = false)
@@ -37,7 +37,9 @@ internal static class ConcurrentCalls
 
             // Concurrent calls share a link unevenly, so the last may need as long as all of them at the rate so far.
             TimeSpan expected = succeeded.Max(one => one.Took) * (Margin * items.Count / succeeded.Count);
-            TimeSpan allowed = expected > context.Options.Timeout ? expected : context.Options.Timeout;
+
+            // A call may first have to wait for an earlier attempt to connect, which times out if the peer is behind NAT.
+            TimeSpan allowed = context.Options.Timeout + expected;
             return TimeSpan.FromTicks(Volatile.Read(ref lastStart)) + allowed - context.Now;
         }
 
