@@ -107,7 +107,9 @@ internal sealed class RandomCluster
         // gossip may do so too: it keeps publishing the weights that the workers pull apart, and the others do not heal.
         bool isFar = _plan is { HasOneWayMethod: true, HasSlowLink: false, HasFaults: false }
             && distance > 0.15 * ModelValues.Norm(_evidence.Model(pair.One));
-        return isFar || (filter.CanJudge && filter.TimesUsual(distance * distance) > OutlierFilter.ManyTimesUsual);
+
+        // The final merge estimates the distance from sketches, so a model has recovered only when it is clearly within the limit.
+        return isFar || (filter.CanJudge && filter.TimesUsual(distance * distance) > 0.75 * OutlierFilter.ManyTimesUsual);
     }
 
     private long Round(int worker) => _cluster[worker].Worker.History.Step;

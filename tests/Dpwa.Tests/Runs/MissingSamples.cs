@@ -57,7 +57,8 @@ internal sealed class MissingSamples
 
         // With AD-PSGD, a worker in two exchanges at once can give both halves of its last steps to models that are then lost.
         int lostModels = _run.Workers.Count(IsLeftOut) + _run.Workers.Sum(RunChecker.CopiesOf);
-        int givenAway = lostModels * (1 + 2 * _run.Scenario.TransferSteps) * _run.Workers.Max(worker => worker.Batch);
+        double stepsPerSwap = _run.Scenario.TransferSteps + 3 * _run.Ping / SimulatedRun.StepTime.TotalSeconds;
+        double givenAway = lostModels * (1 + 2 * stepsPerSwap) * _run.Workers.Max(worker => worker.Batch);
         double byMethod = _run.Method switch { "sparse" => RoundedShare * _counted, "ad-psgd" => givenAway, _ => 0 };
         int batch = _run.Workers.Max(worker => worker.Batch);
         double allowed = _uncounted + byMethod + (_run.Scenario.IsCalm ? 0 : ToleratedSteps * batch);
@@ -89,9 +90,10 @@ internal sealed class MissingSamples
         if (estimated > EstimateFactor * _missing.Length + StepsOnlyAssumedLost(residuals) * batch)
             yield return $"the summary claims that {estimated:0} samples are missing, but only {_missing.Length} are";
 
-        // A mean of N models has 1 / N of each update, and an unsent update fades.
+        // A mean of N models has 1 / N of each update, and an unsent update fades. A worker in three swaps gives away three halves.
         float[] marks = _save.Weights[SimulatedWorker.FirstSample..];
-        if (!marks.All(mark => float.IsFinite(mark) && mark > -0.5f) || marks.Sum() < 0)
+        float lowest = _run.Method == "ad-psgd" && lostModels > 0 ? -1 : -0.5f;
+        if (!marks.All(mark => float.IsFinite(mark) && mark > lowest) || marks.Sum() < 0)
             yield return $"the weights of the samples range from {marks.Min()} to {marks.Max()}";
         if (marks.Where(mark => mark > 0).DefaultIfEmpty(1).Average() is var mean && mean < 0.25 / _run.Workers.Count)
             yield return $"the weights have only {mean:G2} of an update on average";

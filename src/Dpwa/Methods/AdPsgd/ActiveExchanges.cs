@@ -16,7 +16,8 @@ internal readonly record struct ActiveSwap(ulong Peer, bool IsOwn, TimeSpan Sinc
 /// Only one runs at a time, but the oldest stops counting once it is <i>overdue</i>, so that one slow peer does not block the others. A
 /// swap is overdue if it takes longer than a step, and much longer than this worker's own link needs. If that link is the slow one, a
 /// second swap would only halve the speed of both. Concurrent swaps are safe, because each only adds the difference of the two
-/// snapshots that it exchanged.
+/// snapshots that it exchanged. On a long line, the round trips make every swap overdue, and up to three overlap. That keeps the mean
+/// of all models, and a limit of two made the workers repeat more samples.
 /// </remarks>
 internal sealed class ActiveExchanges(WorkerContext context, WorkerPolicies policies, SwapTimes times)
 {
