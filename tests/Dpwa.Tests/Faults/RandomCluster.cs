@@ -105,11 +105,12 @@ internal sealed class RandomCluster
 
         // Without gossip, non-IID data would keep the models apart by about a fifth of their size. After a partition, sparse
         // gossip may do so too: it keeps publishing the weights that the workers pull apart, and the others do not heal.
-        bool isFar = _plan is { HasOneWayMethod: true, HasSlowLink: false, HasFaults: false }
-            && distance > 0.15 * ModelValues.Norm(_evidence.Model(pair.One));
+        double norm = ModelValues.Norm(_evidence.Model(pair.One));
+        bool isFar = _plan is { HasOneWayMethod: true, HasSlowLink: false, HasFaults: false } && distance > 0.15 * norm;
 
-        // The final merge estimates the distance from sketches, so a model has recovered only when it is clearly within the limit.
-        return isFar || (filter.CanJudge && filter.TimesUsual(distance * distance) > 0.75 * OutlierFilter.ManyTimesUsual);
+        // The final merge estimates distances from sketches, so a model that it might reject must be clearly within the limit.
+        double limit = (distance > 0.4 * norm ? 0.75 : 1) * OutlierFilter.ManyTimesUsual;
+        return isFar || (filter.CanJudge && filter.TimesUsual(distance * distance) > limit);
     }
 
     private long Round(int worker) => _cluster[worker].Worker.History.Step;
