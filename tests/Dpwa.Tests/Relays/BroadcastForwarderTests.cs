@@ -130,6 +130,20 @@ public sealed class BroadcastForwarderTests
         Assert.Equal(forwarded, fleet.Relay.BytesForwarded);
     }
 
+    [Fact]
+    public void A_direct_peer_that_exits_is_reported_as_gone_and_not_as_behind_a_firewall()
+    {
+        using var fleet = new RelayedFleet(workers: 2, keeps: false, isBehindNat: false);
+        fleet.StartAll();
+        fleet.Cluster.Run(Window);
+
+        fleet.Cluster.Kill(1);
+        fleet.Cluster.Run(Window);
+
+        Assert.Single(fleet.Logs.Of(nameof(LogMessages.PeerIsGone)));
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.PeerFailed)));
+    }
+
     /// <summary>Each worker also has its two streams, and the request for its calls.</summary>
     [Fact]
     public void Workers_behind_NAT_keep_only_two_circuits_each()

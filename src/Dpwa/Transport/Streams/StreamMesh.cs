@@ -172,8 +172,8 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner, Relaye
     {
         TimeSpan began = endpoint.Now;
         var request = new StreamRequest(owner.Method, Subscribes: !sends);
-        using ResponseLease response =
-            await endpoint.Connections.AskExclusivelyAsync(peer, request, MustBeDirect(peer)).ConfigureAwait(false);
+        bool isDirect = MustBeDirect(peer);
+        using ResponseLease response = await endpoint.Connections.AskExclusivelyAsync(peer, request, isDirect).ConfigureAwait(false);
         lock (_lock)
             _notBefore[peer.Id] = endpoint.Now + Tick;
         if (!response.Failure.Exists)
@@ -191,6 +191,10 @@ internal sealed class StreamMesh(RpcEndpoint endpoint, StreamOwner owner, Relaye
         if (owner.Contacts is null || endpoint.Peers.IsRelay(peer.Id) || IsLeftToRelay(peer))
             return;
         Failure failure = await owner.Contacts.ExplainAsync(peer, response.Failure).ConfigureAwait(false);
+
+        // The relay takes over from a direct route that has failed. If the peer is gone, the heartbeats report that.
+        if (isDirect && failure.IsConnectFailure)
+            failure = failure with { Kind = FailureKind.NoRoute };
 
         // A peer that sends to this worker is healthy, although it cannot be reached, and will open the other stream too.
         if (IsRunning && !_neighbors.StateOf(peer.Id).Receives)
