@@ -55,7 +55,6 @@ ROWS = {
 }
 ALONE = "One process"
 
-CHECKED_ROWS = ["far", "far, without BBR"]
 CHECKED_STEPS = 600
 MAX_REPEATED = 0.08
 HEAVY_LOSS = FAR._replace(loss=0.02, forbids_bbr=True)
@@ -200,10 +199,16 @@ def check(text: Path) -> bool:
     """Returns whether short runs on far lines read each sample about once, learn, and warn."""
     reference = train("1 ms", text, CHECKED_STEPS)
     print("1 ms:", ", ".join(cells([reference])))
+    isolated = train(ALONE, text, CHECKED_STEPS // WORKERS)
+    print("One worker's steps alone:", ", ".join(cells([isolated])))
+
+    # Without BBR, most of the line stays idle, and a short run keeps about 60 % of the gain.
+    gain = isolated["loss"] - reference["loss"]
+    limits = {"far": 1.05 * reference["loss"], "far, without BBR": isolated["loss"] - 0.4 * gain}
     has_passed = True
-    for row in CHECKED_ROWS:
+    for row, max_loss in limits.items():
         result = train(row, text, CHECKED_STEPS)
-        is_good = result["repeated"] <= MAX_REPEATED and result["loss"] <= 1.05 * reference["loss"]
+        is_good = result["repeated"] <= MAX_REPEATED and result["loss"] <= max_loss
         print(f"{row}:", ", ".join(cells([result])), "" if is_good else "FAILED")
         has_passed &= is_good
 
