@@ -8,7 +8,7 @@ that keeps the model. The rows "direct" have open ports, the same delay from wor
 no loss. PACKAGE is the folder of another version of the package dpwa, to compare with.
 
 A row takes two to six minutes. The results are kept in internet/results.json, so delete its entries
-to repeat them. --check makes a few short runs instead. It exits with 1 if they repeat more than 8 %
+to repeat them. --check makes a few fresh runs instead. It exits with 1 if they repeat more than 8 %
 of their samples, if their model learns too little, or if no warning names heavy packet loss.
 
 The machines are network namespaces, so this needs Linux, root and iproute2.
@@ -55,7 +55,6 @@ ROWS = {
 }
 ALONE = "One process"
 
-CHECKED_STEPS = 600
 MAX_REPEATED = 0.08
 HEAVY_LOSS = FAR._replace(loss=0.02, forbids_bbr=True)
 
@@ -196,18 +195,18 @@ def warning_beside_lossy_peers(text: Path) -> str:
 
 
 def check(text: Path) -> bool:
-    """Returns whether short runs on far lines read each sample about once, learn, and warn."""
-    reference = train("1 ms", text, CHECKED_STEPS)
+    """Returns whether runs on far lines read each sample about once, learn, and warn."""
+    reference = train("1 ms", text, STEPS)
     print("1 ms:", ", ".join(cells([reference])))
-    isolated = train(ALONE, text, CHECKED_STEPS // WORKERS)
+    isolated = train(ALONE, text, STEPS // WORKERS)
     print("One worker's steps alone:", ", ".join(cells([isolated])))
 
-    # Without BBR, most of the line stays idle, and a short run keeps about 60 % of the gain.
+    # Without BBR, most of the line stays idle, and a run may keep only half of the gain.
     gain = isolated["loss"] - reference["loss"]
     limits = {"far": 1.05 * reference["loss"], "far, without BBR": isolated["loss"] - 0.4 * gain}
     has_passed = True
     for row, max_loss in limits.items():
-        result = train(row, text, CHECKED_STEPS)
+        result = train(row, text, STEPS)
         is_good = result["repeated"] <= MAX_REPEATED and result["loss"] <= max_loss
         print(f"{row}:", ", ".join(cells([result])), "" if is_good else "FAILED")
         has_passed &= is_good
