@@ -58,9 +58,9 @@ internal sealed class MissingSamples
         // With AD-PSGD, a worker in two exchanges at once can give both halves of its last steps to models that are then lost.
         int lostModels = _run.Workers.Count(IsLeftOut) + _run.Workers.Sum(RunChecker.CopiesOf);
         double stepsPerSwap = _run.Scenario.TransferSteps + 3 * _run.Ping / SimulatedRun.StepTime.TotalSeconds;
-        double givenAway = lostModels * (1 + 2 * stepsPerSwap) * _run.Workers.Max(worker => worker.Batch);
-        double byMethod = _run.Method switch { "sparse" => RoundedShare * _counted, "ad-psgd" => givenAway, _ => 0 };
         int batch = _run.Workers.Max(worker => worker.Batch);
+        double givenAway = lostModels * (1 + 2 * stepsPerSwap) * batch;
+        double byMethod = _run.Method switch { "sparse" => RoundedShare * _counted, "ad-psgd" => givenAway, _ => 0 };
         double allowed = _uncounted + byMethod + (_run.Scenario.IsCalm ? 0 : ToleratedSteps * batch);
 
         // The saver may repeat a few steps instead of copying a model. Their packets also had updates of earlier steps.

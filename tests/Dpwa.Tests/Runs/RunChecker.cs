@@ -171,11 +171,12 @@ internal static class RunChecker
 
         // A worker sends one packet in each step, so the news of the slowest is the oldest.
         double slowest = run.Workers.Select(worker => worker.Speed).Where(speed => speed > StragglerSpeed).Min();
-
-        // Unequal workers steal chunks during the whole run, and the owner may start the same chunk before it hears of that.
-        double whileStealing = scenario.IsUnequal ? 0.02 * pingSteps * scenario.Steps : 0;
         if (run.Method == "sparse")
+        {
+            // Unequal workers steal chunks during the whole run, and the owner may start the same chunk before it hears of that.
+            double whileStealing = scenario.IsUnequal ? 0.02 * pingSteps * scenario.Steps : 0;
             return (30 + 6 * (delay + pingSteps)) / slowest + whileStealing;
+        }
 
         // A swap takes three round trips besides its transfer. A peer refuses offers meanwhile, which costs a slow worker more.
         double fastest = run.Workers.Max(worker => worker.Speed);
