@@ -64,6 +64,19 @@ class LoraBert(nn.Module):
         return self.head(x[:, 0])
 
 
+class LoraLastLayer(nn.Module):
+    """Classifies the hidden states before BERT's last layer, which are 0 for padding."""
+
+    def __init__(self, layer: nn.Module, classes: int) -> None:
+        super().__init__()
+        self.layer = LoraBertLayer(layer)
+        self.head = nn.Linear(layer.output.dense.out_features, classes)
+
+    def forward(self, x: Tensor) -> Tensor:
+        mask = (x != 0).any(2)[:, None, None]
+        return self.head(self.layer(x[:, :1], x, mask)[:, 0])
+
+
 class LoraLlama(nn.Module):
     """Computes what peft and transformers do, with the adapters merged in each step.
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import numpy
 import torch
-from models import Denoiser, Gpt, LoraBert, LoraLlama
+from models import Denoiser, Gpt, LoraBert, LoraLastLayer, LoraLlama
 from torch import Tensor, nn
 from torch.nn import functional
 
@@ -125,6 +125,42 @@ class SmallBert(Classification):
         return LoraBert(self.bert, len(self.intents))
 
 
+class NoisySmallBert(SmallBert):
+    """The small BERT with so small a batch that its gradient is mostly noise."""
+
+    batch = 2
+
+
+class LastLayer(Classification):
+    """Fine-tunes the last layer of MiniLM with LoRA on all 77 intents.
+
+    The frozen layers before it run only once.
+    """
+
+    batch = 12
+
+    def __init__(self, data: Path) -> None:
+        from transformers import AutoModel, AutoTokenizer
+
+        folder = data / "models/all-MiniLM-L6-v2"
+        tokenizer = AutoTokenizer.from_pretrained(folder)
+        bert = AutoModel.from_pretrained(folder).float().requires_grad_(False)
+        *lower, self.layer = bert.encoder.layer
+        bert.encoder.layer = nn.ModuleList(lower)
+        self.intents = json.loads((data / "banking77/categories.json").read_text())
+
+        def encode(rows: list[dict[str, str]]) -> tuple[Tensor, Tensor]:
+            tokens, labels = encode_questions(rows, self.intents, tokenizer, length=16)
+            states = [bert(part, attention_mask=part != 0)[0] for part in tokens.split(128)]
+            return torch.cat(states) * (tokens != 0)[:, :, None], labels
+
+        self.train = encode(read_questions(data, "train.csv"))
+        self.test = encode(read_questions(data, "test.csv")[::2])
+
+    def create_model(self) -> nn.Module:
+        return LoraLastLayer(self.layer, len(self.intents))
+
+
 class LanguageModeling(Task):
     def loss(self, model: nn.Module, tokens: Tensor) -> Tensor:
         logits = model(tokens[:, :-1])
@@ -216,6 +252,12 @@ class Cnn(Classification):
         return torch.optim.SGD(parameters, rate, momentum=0.9, weight_decay=5e-4, fused=True)
 
 
+class AccumulatingCnn(Cnn):
+    """The CNN with a quarter of the batch, for an accumulation of 4."""
+
+    batch = 4
+
+
 class Diffusion(Task):
     """Predicts the noise in 8 × 8 crops of CIFAR-10 in gray (DDPM, arXiv 2006.11239).
 
@@ -246,7 +288,10 @@ TASKS = {
     "MiniLM": MiniLM,
     "Llama": Llama,
     "small BERT": SmallBert,
+    "small BERT with batches of 2": NoisySmallBert,
+    "last layer": LastLayer,
     "transformer": Transformer,
     "CNN": Cnn,
+    "CNN with batches of 4": AccumulatingCnn,
     "diffusion": Diffusion,
 }

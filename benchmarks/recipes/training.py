@@ -6,6 +6,7 @@ import dataclasses
 import itertools
 import math
 from collections.abc import Callable, Iterator
+from typing import Any
 
 import torch
 from tasks import Task
@@ -19,6 +20,8 @@ ALONE = "one process"
 DDP = "DDP"
 DPWA = "Dpwa"
 
+COSINE_CYCLES = {"cosine": 1, "restarts": 3}
+
 
 @dataclasses.dataclass(frozen=True)
 class Recipe:
@@ -29,7 +32,7 @@ class Recipe:
     steps: int
     accumulation: int = 1
     warmup: float = 0  #: as a fraction of the run
-    schedule: str = "linear"  #: or "cosine"; after the warmup, the rate decays to 0
+    schedule: str = "linear"  #: "cosine" or "restarts"; after the warmup, the rate decays to 0
     clips: bool = False  #: to a norm of 1
     rule: str = ALONE
     workers: int = 1
@@ -52,10 +55,10 @@ class Recipe:
     def rate_at(self, progress: float) -> float:
         if progress < self.warmup:
             return self.rate * progress / self.warmup
-        if self.schedule == "cosine":
-            angle = math.pi * (progress - self.warmup) / (1 - self.warmup)
-            return self.rate * (1 + math.cos(angle)) / 2
-        return self.rate * (1 - progress) / (1 - self.warmup)
+        if self.schedule == "linear":
+            return self.rate * (1 - progress) / (1 - self.warmup)
+        cycles = COSINE_CYCLES[self.schedule] * (progress - self.warmup) / (1 - self.warmup)
+        return self.rate * (1 + math.cos(math.pi * (cycles % 1))) / 2
 
 
 class Learner:
@@ -113,10 +116,13 @@ def train(task: Task, recipe: Recipe) -> tuple[float, float, float]:
         model, factor = train_in_lockstep(task, recipe, samples)
     else:
         model, factor = simulate(task, recipe, samples)
+    return *evaluate(task, model), factor
 
+
+def evaluate(task: Task, model: nn.Module) -> tuple[float, float]:
     torch.manual_seed(0)
     with torch.no_grad():
-        return *task.evaluate(model.eval()), factor
+        return task.evaluate(model.eval())
 
 
 def train_in_lockstep(
@@ -150,16 +156,6 @@ def simulate(task: Task, recipe: Recipe, samples: Iterator[int]) -> tuple[nn.Mod
 
         return learner.model, step
 
-    rate = math.inf  # bytes per second
-    if recipe.link:
-        parameters = Learner(task, recipe, samples).parameters
-        rate = sum(parameter.nbytes for parameter in parameters) / recipe.link
-
-    # A small model on a very slow link stands for a large one on an ordinary link, so the timeout
-    # grows by the time of 64 KiB.
-    config = f"timeout_ms: {10_000 + 1000 * recipe.workers * 65_536 / rate:.0f}\n"
-    if recipe.lr_factor:
-        config += f"lr_factor: {recipe.lr_factor}\n"
     curves = dpwa.simulate(
         create_worker,
         recipe.method,
@@ -167,9 +163,23 @@ def simulate(task: Task, recipe: Recipe, samples: Iterator[int]) -> tuple[nn.Mod
         outages=[(rank, 0, None) for rank in range(recipe.workers, world_size)],
         duration=duration,
         step_time=batches,
-        bandwidth=rate * 8e-6,
         points=1,
         seed=recipe.seed,
-        config=config,
+        **link_settings(task, recipe),
     )
     return curves[recipe.method].model, factor
+
+
+def link_settings(task: Task, recipe: Recipe) -> dict[str, Any]:
+    """Returns the bandwidth and the configuration, if a batch takes one second."""
+    rate = math.inf  # bytes per second
+    if recipe.link:
+        parameters = Learner(task, recipe, iter(())).parameters
+        rate = sum(parameter.nbytes for parameter in parameters) / recipe.link
+
+    # A small model on a very slow link stands for a large one on an ordinary link, so the timeout
+    # grows by the time of 64 KiB.
+    config = f"timeout_ms: {10_000 + 1000 * recipe.workers * 65_536 / rate:.0f}\n"
+    if recipe.lr_factor:
+        config += f"lr_factor: {recipe.lr_factor}\n"
+    return dict(bandwidth=rate * 8e-6, config=config)

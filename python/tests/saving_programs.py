@@ -39,6 +39,19 @@ def with_trainer(net, checkpoint=None):
     trainer.save_model()
 
 
+def with_repeats(net):
+    """Trains on each batch for three steps, as GRPO does with num_iterations=3."""
+    from transformers import Trainer, TrainingArguments
+
+    class Repeating(Trainer):
+        def _get_train_sampler(self, *_):
+            batches = [[first, first + 1] for first in range(0, len(SAMPLES), 2)]
+            return [index for batch in batches for index in 3 * batch]
+
+    args = TrainingArguments("out", use_cpu=True, max_steps=1000, per_device_train_batch_size=2)
+    Repeating(net, args, train_dataset=SAMPLES).train()
+
+
 def with_lightning(net):
     import lightning as L
 

@@ -106,6 +106,10 @@ class Frameworks(Estimate):
         self.assert_estimate([PROGRAM, "trainer"], resumes=False, **plan)
         self.assert_estimate([PROGRAM, "trainer", "out/checkpoint-5"], resumes=True)
 
+    @needs("transformers")
+    def test_the_steps_are_those_of_the_program_if_its_sampler_repeats_batches(self):
+        self.assert_estimate([PROGRAM, "repeats"], stepsPerWorker=250, lrFactor=2, maxLrFactor=5)
+
     @needs("lightning")
     def test_lightning_writes_no_checkpoints_and_no_logs(self):
         self.assert_estimate([PROGRAM, "lightning"], lrFactor=2, stepsPerWorker=40)

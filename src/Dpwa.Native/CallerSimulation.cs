@@ -1,6 +1,7 @@
 using Dpwa.Configuration;
 using Dpwa.Simulation;
 using Dpwa.Tensors.Selection;
+using Dpwa.Training;
 
 namespace Dpwa.Native;
 
@@ -49,12 +50,16 @@ internal sealed unsafe class CallerSimulation(NativeSimulation* simulation)
         memory.Use(simulation->Memory, simulation->Count);
         OptimizerKind optimizer = simulation->Optimizer;
         int ranks = Math.Max(1, simulation->DdpRanks);
+        long ownDataSize = Math.Max(0, simulation->OwnDataSize);
+        Slope? slope = simulation->Slope.Read();
         return new(memory, Train) { Evaluate = () => Ask(TrainerTask.Evaluate, worker) };
 
         double Train()
         {
-            simulation->Scale = optimizer == OptimizerKind.None ? OptimizerScale.None : worker.Scale(optimizer, ranks);
-            return Ask(TrainerTask.Train, worker);
+            simulation->Scale = worker.Scale(optimizer, ranks, ownDataSize, slope);
+            double loss = Ask(TrainerTask.Train, worker);
+            slope = simulation->Slope.Read();
+            return loss;
         }
     }
 

@@ -21,6 +21,9 @@ internal struct NativePlan
     public long Seed;
     public int Accumulation;
     public int RecipeAccumulation;
+    public long OwnDataSize;
+    public long StepsWithRepeats;
+    public int HasReward;
 
     /// <exception cref="ArgumentException">A member is invalid.</exception>
     public readonly PlanRequest Read()
@@ -32,6 +35,9 @@ internal struct NativePlan
             BatchedItems = BatchedItems,
             Seed = Seed,
             Accumulation = (Accumulation, RecipeAccumulation),
+            OwnDataSize = Math.Clamp(OwnDataSize, 0, TrainingPlan.MaxSamples),
+            StepsWithRepeats = StepsWithRepeats,
+            HasReward = HasReward != 0,
             Shards = Shards,
             Prefetch = Prefetch,
             StepsDone = StepsDone,
@@ -84,6 +90,16 @@ internal struct NativePosition(Worker worker)
     public int IsEnding = worker.Parts.Watch.IsEnding ? 1 : 0;
 }
 
+/// <summary><c>struct dpwa_slope</c></summary>
+internal struct NativeSlope
+{
+    public int IsMeasured;
+    public int HasScheduleRisen;
+    public double Value;
+
+    public readonly Slope? Read() => IsMeasured != 0 ? new Slope(Value, HasScheduleRisen != 0) : null;
+}
+
 /// <summary><c>struct dpwa_step_state</c></summary>
 internal struct NativeStep
 {
@@ -98,6 +114,7 @@ internal struct NativeStep
     public double RelativeSize;
     public OptimizerKind Optimizer;
     public ScalingMode ScalingMode;
+    public NativeSlope Slope;
     public OptimizerScale Scale;
     public NativePosition Position;
     public int HasTracker;
@@ -110,7 +127,7 @@ internal struct NativeStep
         StandsIn = worker.Parts.Sessions.Role.IsTemporary ? 1 : 0;
         HasSchedules = worker.Entry.HasSchedules ? 1 : 0;
         RelativeSize = worker.Parts.Heartbeats.View.RelativeSize;
-        Scale = worker.Loop.Scale(Optimizer, ScalingMode);
+        Scale = worker.Loop.Scale(Optimizer, ScalingMode, Slope.Read());
         Position = new(worker);
     }
 }

@@ -66,5 +66,7 @@ internal unsafe struct NativeSimulation
     public int Count;
     public OptimizerKind Optimizer;
     public int DdpRanks;
+    public long OwnDataSize;
+    public NativeSlope Slope;
     public OptimizerScale Scale;
 }

@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 25
+#define DPWA_ABI 26
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -224,12 +224,15 @@ typedef struct dpwa_plan {
   int64_t seed;      /* the seed for shuffling; all workers use the first worker's seed */
   int32_t accumulation;        /* for the summary: the batches in one step of this worker, or 0 */
   int32_t recipe_accumulation; /* the same before you have divided them among the workers */
+  int64_t own_data_size;       /* with DPWA_COUNTED: the size of this worker's own dataset, which weights its steps; otherwise, 0 */
+  int64_t steps_with_repeats;  /* the steps that your program counts if it takes several for each drawn batch; otherwise, 0 */
+  int32_t has_reward;          /* 1: the program maximizes a reward, so the summary leaves out its loss */
 } dpwa_plan;
 
 /* DPWA_ADAPTIVE: another optimizer that normalizes the gradient. */
 enum dpwa_optimizer { DPWA_UNSCALED, DPWA_SGD, DPWA_ADAM, DPWA_ADAPTIVE };
 
-/* How far the optimizer is adapted: fully; less, for several optimizers or a reward; or only by lr_factor, for non-IID data. */
+/* How far the optimizer is adapted: fully; less, for several optimizers or a reward; or not by the formula, for non-IID data. */
 enum dpwa_scaling_mode { DPWA_FULL_SCALING, DPWA_LIMITED_SCALING, DPWA_MANUAL_SCALING };
 
 /* The changes to the optimizer's settings for the duration of the next step; see docs/concepts/recipes.md. */
@@ -239,7 +242,18 @@ typedef struct dpwa_scale {
   double workers;       /* this member and the next two are for dpwa_scale_betas */
   double beta1_phase;
   double beta2_power;
+  double boost;         /* the part of learning_rate that is due to the slope. If your schedule rises in this step, divide
+                           learning_rate by it, and multiply weight_decay by it. */
+  uint8_t needs_slope;  /* 0: you need not compute the value of this step's dpwa_slope */
 } dpwa_scale;
+
+/* What you have measured in an optimizer step, from which the library raises a learning rate that is clearly too low. */
+typedef struct dpwa_slope {
+  int32_t is_measured;        /* 1 in all steps if you have one optimizer whose gradients you can read, and no own data */
+  int32_t has_schedule_risen; /* 1: your own learning rate was higher than in the step before */
+  double value;               /* the gradient times the change of the weights since the start of the optimizer's step before, on a
+                                 sample of the weights. It may be one step old, and is NaN if it is not known. */
+} dpwa_slope;
 
 /* The position of the run. The members from steps on are 0 without a plan. The totals of all workers lack only the last
  * few steps of each peer. The mean loss between two readings is the difference in loss_sum divided by that in loss_steps. */
@@ -271,6 +285,7 @@ typedef struct dpwa_step_state {
                            learning rate by its square root, so that a larger worker has more weight. */
   int32_t optimizer;    /* set by you: a dpwa_optimizer */
   int32_t scaling_mode; /* set by you: a dpwa_scaling_mode */
+  dpwa_slope slope;     /* set by you */
   dpwa_scale scale;
   dpwa_position position; /* before the next step is counted */
   int32_t has_tracker;  /* set by you: 1 if the main process logs to an experiment tracker, so that it should rarely change */
@@ -376,6 +391,8 @@ typedef struct dpwa_simulation {
   int32_t count;              /* set it with DPWA_CREATE: their number */
   int32_t optimizer;          /* set it with DPWA_CREATE: a dpwa_optimizer */
   int32_t ddp_ranks;          /* set it with DPWA_CREATE: the steps of any workers that make one step of the recipe */
+  int64_t own_data_size;      /* set it with DPWA_CREATE: the size of the worker's own dataset, or 0 if the workers share one */
+  dpwa_slope slope;           /* set it with DPWA_CREATE and DPWA_TRAIN */
   dpwa_scale scale;           /* set by the library with DPWA_TRAIN */
 } dpwa_simulation;
 

@@ -1,3 +1,5 @@
+using Dpwa.Training;
+
 namespace Dpwa.Simulation;
 
 /// <summary>The place of a worker in a <see cref="MethodComparison"/>, from which its trainer chooses data and learning rates.</summary>
@@ -28,10 +30,18 @@ public sealed class SimulatedWorker
     /// <summary>Does what <see cref="DpwaConnection.Scale"/> does in real training. It changes nothing in the two baselines.</summary>
     /// <param name="optimizer">The kind of your optimizer.</param>
     /// <param name="ddpRanks">The number of steps of any workers that make one step of the recipe.</param>
-    /// <exception cref="ArgumentOutOfRangeException"><paramref name="ddpRanks"/> is less than 1.</exception>
-    public OptimizerScale Scale(OptimizerKind optimizer, int ddpRanks = 1)
+    /// <param name="ownDataSize">
+    /// The size of this worker's own data set, or 0 if the workers share one. Its share of all data then replaces the formula.
+    /// </param>
+    /// <exception cref="ArgumentOutOfRangeException"><paramref name="ddpRanks"/> is less than 1, or the size is negative.</exception>
+    public OptimizerScale Scale(OptimizerKind optimizer, int ddpRanks = 1, long ownDataSize = 0)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(ddpRanks, 1);
-        return _simulation()?.Scale(Rank, optimizer, Progress, ddpRanks) ?? OptimizerScale.None;
+        ArgumentOutOfRangeException.ThrowIfNegative(ownDataSize);
+        return Scale(optimizer, ddpRanks, ownDataSize, slope: null);
     }
+
+    /// <summary>Returns the scale for an adapter that measures the slope.</summary>
+    internal OptimizerScale Scale(OptimizerKind optimizer, int ddpRanks, long ownDataSize, Slope? slope) =>
+        _simulation()?.Scale(Rank, optimizer, slope, Progress, ddpRanks, ownDataSize) ?? OptimizerScale.None;
 }

@@ -37,6 +37,7 @@ public sealed class TrainingSimulation
     private readonly VirtualCluster? _cluster;
     private readonly int[] _steps;
     private readonly double[] _losses;
+    private readonly long[] _ownDataSizes;
     private readonly TimeSpan[] _pausedUntil;
     private TimeSpan _time;
     private double _allReduceBytes;
@@ -64,6 +65,7 @@ public sealed class TrainingSimulation
         _trainers = [.. trainers];
         _steps = new int[trainers.Count];
         _losses = new double[trainers.Count];
+        _ownDataSizes = new long[trainers.Count];
         _pausedUntil = new TimeSpan[trainers.Count];
         if (settings.Options is not { } options)
             return;
@@ -119,14 +121,17 @@ public sealed class TrainingSimulation
     }
 
     /// <summary>Returns the scale of a worker's next step.</summary>
-    internal OptimizerScale Scale(int worker, OptimizerKind optimizer, double progress, int split)
+    internal OptimizerScale Scale(int worker, OptimizerKind optimizer, Slope? slope, double progress, int split, long ownDataSize)
     {
         if (_cluster is null)
             return OptimizerScale.None;
 
-        // These workers have no plan, and so no heartbeats that would tell them which peers train.
-        int workers = Running.Count(rank => rank == worker || _pausedUntil[rank] <= Time);
-        return _cluster[worker].Worker.Loop.Scaling.Next(optimizer, ScalingMode.Full, progress, workers, split);
+        // These workers have no plan, and so no heartbeats that would tell them which peers train, and on how much data.
+        _ownDataSizes[worker] = ownDataSize;
+        long[] sizes = [.. Running.Where(rank => rank == worker || _pausedUntil[rank] <= Time).Select(rank => _ownDataSizes[rank])];
+        var trainers = new Trainers(sizes.Length, split, RelativeDataSize: sizes.Contains(0) ? null : ownDataSize / sizes.Average());
+        ScalingMode mode = ownDataSize > 0 ? ScalingMode.Manual : ScalingMode.Full;
+        return _cluster[worker].Worker.Loop.Scaling.Next(optimizer, mode, slope, progress, trainers);
     }
 
     /// <summary>Runs the simulation until a time. Synchronous training stops before a step that would end later.</summary>

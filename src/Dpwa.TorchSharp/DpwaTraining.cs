@@ -98,7 +98,7 @@ public abstract partial class DpwaTraining : IDisposable
         };
         if (options.Schedule is not null && _request is { Unit: LengthUnit.Epochs, Samples: 0 })
             throw new ArgumentException("A Schedule needs the length of the run, but a stream has none. Pass steps instead of epochs.");
-        _step = new(Optimizers, isScaled: options.ScaleLearningRate ?? true);
+        _step = new(Optimizers, isScaled: options.ScaleLearningRate ?? true, measuresSlope: options.DivideData);
         _scalingMode = ScalingModeFor(options, Optimizers.Length);
         _settings =
         [
@@ -326,6 +326,7 @@ public abstract partial class DpwaTraining : IDisposable
     public void Dispose()
     {
         Data.Dispose();
+        _step?.Dispose();
         Adapter?.Dispose();
         _rendezvous?.ReportEnd(_cancellation);
         _rendezvous?.Dispose();
@@ -488,7 +489,7 @@ public abstract partial class DpwaTraining : IDisposable
         RunMetrics now = Connection.Metrics;
         long steps = Loop.Plan.Steps;
         _metrics = steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now;
-        _scale = Loop.Scale(_step.Kind, _scalingMode);
+        _scale = Loop.Scale(_step.Kind, _scalingMode, _step.TakeSlope());
         _isMain = Connection.IsMain;
         return continues;
     }

@@ -53,8 +53,9 @@ public sealed class DpwaTrainingOptions
     public bool DivideData { get; init; } = EnvironmentOptions.Current.DivideData ?? true;
 
     /// <summary>
-    /// Whether to apply <see cref="DpwaConnection.Scale"/> to the optimizer during each step. Schedulers and
-    /// checkpoints still see your values. The default, null, does so unless <see cref="DivideData"/> is false.
+    /// Whether to apply <see cref="DpwaConnection.Scale"/> to the optimizer during each step, and to raise a learning rate
+    /// that is clearly too low, as docs/concepts/recipes.md describes. Schedulers and checkpoints still see your values. The default,
+    /// null, does so, but if <see cref="DivideData"/> is false, it only weights each worker by the size of its data set.
     /// </summary>
     public bool? ScaleLearningRate { get => field ?? EnvironmentOptions.Current.ScaleLearningRate; init; }
 

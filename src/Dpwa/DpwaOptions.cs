@@ -154,7 +154,7 @@ public sealed record DpwaOptions
 
     /// <summary>
     /// The factor of the learning rate, from 0.01 to 100 (<c>lr_factor</c>). A factor above 1 rises from 1 over the first 20 % of the run.
-    /// The default is null, with which it depends on the number of workers; see <see cref="DpwaConnection.Scale"/>.
+    /// The default is null, with which it depends on the workers and the slope of the loss; see docs/concepts/recipes.md.
     /// </summary>
     public double? LearningRateFactor { get; init; }
 

@@ -24,7 +24,7 @@ public readonly record struct OptimizerScale
     private const double MinBeta1 = 0.5;
     private const double MinBeta2 = 0.95;
 
-    internal static OptimizerScale None { get; } = new() { LearningRate = 1, WeightDecay = 1, Beta2Power = 1 };
+    internal static OptimizerScale None { get; } = new() { LearningRate = 1, WeightDecay = 1, Beta2Power = 1, Boost = 1 };
 
     /// <summary>The factor of the learning rate.</summary>
     public double LearningRate { get; internal init; }
@@ -40,6 +40,12 @@ public readonly record struct OptimizerScale
 
     internal double Beta2Power { get; init; }
 
+    /// <summary>The part of the <see cref="LearningRate"/> that is due to the slope; at least 1.</summary>
+    internal double Boost { get; init; }
+
+    /// <summary>Whether the engine uses the slope of the next step. Otherwise, an adapter need not measure it.</summary>
+    internal bool NeedsSlope { get; init; }
+
     /// <summary>Returns Adam's β1. It falls to β1^N with sparse gossip, whose residual already delays updates like momentum.</summary>
     /// <param name="beta1">The recipe's value.</param>
     public double Beta1(double beta1) => double.Lerp(beta1, Lowered(beta1, Workers, MinBeta1), Beta1Phase);
@@ -47,6 +53,10 @@ public readonly record struct OptimizerScale
     /// <summary>Returns Adam's β2, which is β2^k if a step of every worker stands for k steps of the recipe.</summary>
     /// <param name="beta2">The recipe's value.</param>
     public double Beta2(double beta2) => Lowered(beta2, Beta2Power, MinBeta2);
+
+    /// <summary>Returns the scale for a step in which the program's schedule has risen. The engine learns that only afterwards.</summary>
+    internal OptimizerScale WithoutBoost() =>
+        this with { LearningRate = LearningRate / Boost, WeightDecay = WeightDecay * Boost, Boost = 1 };
 
     private static double Lowered(double beta, double power, double least) => Math.Min(beta, Math.Max(least, Math.Pow(beta, power)));
 }

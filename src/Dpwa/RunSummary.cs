@@ -233,8 +233,14 @@ public sealed record RunSummary
         _ => $"The run had already ended, and {SavedBy} had the final model.",
     };
 
+    /// <summary>The mean factor of the learning rate while it has followed the slope; null if it has not.</summary>
+    internal double? MeanLearningRateFactor { get; init; }
+
+    /// <summary>Whether each worker has trained for epochs of its own data set.</summary>
+    internal bool HasOwnData { get; init; }
+
     /// <summary>Whether samples are unread because a worker with its own data set is missing.</summary>
-    internal bool HasLostOwnData { get; init; }
+    internal bool HasLostOwnData => HasOwnData && Workers.Any(worker => worker.IsMissing);
 
     /// <summary>
     /// Whether this worker's loop ended because a complete model existed, but no worker that held that model could deliver

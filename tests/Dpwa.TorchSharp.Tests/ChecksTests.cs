@@ -37,7 +37,7 @@ public sealed class ChecksTests
     {
         optim.lr_scheduler.LRScheduler? scheduler = null;
         using var run = new JoinedRun(1) { Scheduler = optimizer => scheduler = optim.lr_scheduler.StepLR(optimizer, 1, 0.5) };
-        (DpwaTraining training, IEnumerable<IReadOnlyList<long>> loader, _, SGD optimizer) = run.Join(0);
+        (DpwaTraining training, IEnumerable<IReadOnlyList<long>> loader, _, OptimizerHelper optimizer) = run.Join(0);
         List<double> rates = [];
 
         Exception? thrown = Record.Exception(() =>
@@ -206,7 +206,7 @@ public sealed class ChecksTests
         net.weight.sum().backward();
 
         var scale = new OptimizerScale { LearningRate = 2, WeightDecay = 0.25, Workers = 2, Beta1Phase = 1, Beta2Power = 2 };
-        new ScaledStep([optimizer], isScaled: true).Step(optimizer, scale);
+        new ScaledStep([optimizer], isScaled: true, measuresSlope: false).Step(optimizer, scale);
 
         var state = (AdamW.State)optimizer.state_dict().State[0];
         Assert.Equal(1 - 0.9 * 0.9, state.exp_avg.item<double>(), 1e-9);

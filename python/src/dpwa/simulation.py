@@ -34,6 +34,10 @@ class _Scaling:
 
     rates: StepRates | None = None
     ddp_ranks: int = 1
+    own_data_size: int = 0
+
+    def take_slope(self) -> abi.Slope:
+        return self.rates.take_slope() if self.rates else abi.Slope()
 
 
 @dataclass
@@ -54,7 +58,7 @@ class SimulatedWorker:
     lr_factor: float = 1
     _scaling: _Scaling = field(default_factory=_Scaling, repr=False)
 
-    def scale_lr(self, optimizer: Optimizer, ddp_ranks: int = 1) -> None:
+    def scale_lr(self, optimizer: Optimizer, ddp_ranks: int = 1, own_data_size: int = 0) -> None:
         """Scales a PyTorch optimizer in each step as :func:`dpwa.join` does.
 
         Call it in ``create_worker``. It has no effect in the two baselines.
@@ -62,11 +66,16 @@ class SimulatedWorker:
         Args:
             optimizer (Optimizer): The optimizer of this worker's model.
             ddp_ranks: The number of steps of any workers that make one step of the recipe.
+            own_data_size: The size of this worker's own dataset, as with ``divide_data=False``,
+                or 0 if the workers share one.
         """
         from .schedules._factor import StepRates
 
-        self._scaling.rates = StepRates([optimizer], is_scaled=True)
+        self._scaling.rates = StepRates(
+            [optimizer], is_scaled=True, measures_slope=not own_data_size
+        )
         self._scaling.ddp_ranks = ddp_ranks
+        self._scaling.own_data_size = own_data_size
 
 
 class CurvePoint(NamedTuple):
@@ -306,7 +315,9 @@ class _Trainers(Callback[abi.Simulation]):
         if request.task == abi.CREATE:
             self._start_worker(request)
         elif request.task == abi.TRAIN:
-            request.value = self._processes[request.rank].train(request.progress, request.scale)
+            process = self._processes[request.rank]
+            request.value = process.train(request.progress, request.scale)
+            request.slope = process.scaling.take_slope()
         else:
             self._evaluate_worker(request)
         request.answer = abi.DONE
@@ -334,6 +345,8 @@ class _Trainers(Callback[abi.Simulation]):
 
         request.optimizer = scaling.rates.kind if scaling.rates else abi.UNSCALED
         request.ddp_ranks = scaling.ddp_ranks
+        request.own_data_size = scaling.own_data_size
+        request.slope = scaling.take_slope()
         request.tensors = library.describe(model.tensors)
         request.memory = model.memory
         request.count = len(model.tensors)

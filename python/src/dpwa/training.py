@@ -74,8 +74,8 @@ class Training:
         scale_lr: Whether to adapt the learning rate, Adam's betas and the weight decay to the
             number of workers. The factor of the learning rate depends on the live workers, unless
             ``dpwa run --lr-factor`` sets it; see docs/concepts/recipes.md. Schedulers, logs and
-            checkpoints still see your values. Default: ``True``, unless you pass
-            ``divide_data=False``.
+            checkpoints still see your values. Default: ``True``. With ``divide_data=False``, the
+            default only weights each worker by the size of its dataset.
         ema (list | None): Moving averages of the weights, which the final merge averages together
             with the model. Each is a module or an object with a ``shadow_params`` list. Pass the
             same ones in all workers. An average that you do not pass is never changed, and so is

@@ -12,12 +12,14 @@ internal static class EstimateJson
         TrialReport trial = estimate.Trial;
         return new JsonObject
         {
+            ["verdict"] = Verdict.Of(estimate),
             ["workers"] = trial.Workers,
             ["stepSeconds"] = estimate.StepSeconds,
             ["trainedWeights"] = trial.Weights,
             ["modelBytes"] = trial.ModelBytes,
             ["method"] = trial.Method,
             ["lrFactor"] = trial.LrFactor,
+            ["maxLrFactor"] = trial.MaxLrFactor,
             ["cautiousLrFactor"] = trial.CautiousLrFactor,
             ["accumulation"] = trial.Accumulation > 0 ? trial.Accumulation : null,
             ["recipeAccumulation"] = trial.RecipeAccumulation > 0 ? trial.RecipeAccumulation : null,

@@ -16,8 +16,14 @@ internal sealed partial class EstimateText(RunEstimate estimate, Ansi ansi)
 
     public override string ToString()
     {
-        string[][] sections = [[.. Plan()], [.. Traffic()], [.. Links()], [.. Recipe()], [.. Closing()]];
+        string[][] sections = [[.. Opening()], [.. Plan()], [.. Traffic()], [.. Links()], [.. Recipe()], [.. Closing()]];
         return string.Join("\n\n", sections.Select(lines => string.Join('\n', lines)));
+    }
+
+    private IEnumerable<string> Opening()
+    {
+        yield return Heading("Will it pay off?");
+        yield return Wrap(Verdict.Of(estimate), Indent);
     }
 
     private IEnumerable<string> Plan()
@@ -27,13 +33,19 @@ internal sealed partial class EstimateText(RunEstimate estimate, Ansi ansi)
         yield return Field("Step", Duration(estimate.StepSeconds) + DescribeAccumulation());
         yield return Field("Trained weights", Count(_trial.Weights));
         yield return Field("Method", _trial.Method);
-        yield return Field("Learning rate", _trial.LrFactor == 1 ? "unchanged" : $"× {_trial.LrFactor:0.##}");
+        yield return Field("Learning rate", DescribeFactor());
         yield return Field("Length", estimate.Seconds is { } seconds
             ? $"{_trial.StepsPerWorker:N0} steps per worker, about {Duration(seconds)}"
             : "unknown, because the program does not declare it");
         yield return Field("Host memory", estimate.HostBytes is { } bytes
             ? $"about {Size(bytes)} more per worker"
             : "several copies of the weights per worker");
+    }
+
+    private string DescribeFactor()
+    {
+        if (_trial.MaxLrFactor is { } max) return $"× {_trial.LrFactor:0.##} to {max:0.##}, by the slope of the loss";
+        return _trial.LrFactor == 1 ? "unchanged" : $"× {_trial.LrFactor:0.##}";
     }
 
     private string DescribeAccumulation()
@@ -88,9 +100,9 @@ internal sealed partial class EstimateText(RunEstimate estimate, Ansi ansi)
         }
     }
 
-    private string DescribeCautiousFactor() => _trial.CautiousLrFactor == _trial.LrFactor
-        ? ""
-        : $" Pass --lr-factor {_trial.CautiousLrFactor:0.##}.";
+    private string DescribeCautiousFactor() => _trial.CautiousLrFactor is { } factor && factor != _trial.LrFactor
+        ? $" Pass --lr-factor {factor:0.##}."
+        : "";
 
     private IEnumerable<string> Closing()
     {

@@ -13,17 +13,26 @@ internal static class PayOff
     /// <summary>The accumulation from which its row applies.</summary>
     private const int MinAccumulation = 4;
 
+    private const string IfCautious = "If your learning rate is a tenth of the best one or less";
+
+    /// <summary>Up to this T, the link costs little.</summary>
+    public const double FastEnough = 130;
+
     private static readonly (double MaxTransferTime, PayOffRow Row)[] Links =
     [
-        (1, new("up to 1", "Yes. Four workers reach the same loss about twice as fast as one. --method ad-psgd may learn a little more.")),
-        (130, new("up to 130", "Yes. Four workers reach the same loss about twice as fast as one.")),
-        (1000, new("up to 1,000", "Barely. The speed-up falls from about 2 at T = 130 to 1.2 at T = 500.")),
+        (1, new("up to 1", "Yes. --method ad-psgd may learn a little more.")),
+        (FastEnough, new("up to 130", "Yes.")),
+        (1000, new("up to 1,000", "Barely. At T = 500, most of the gain from further workers is lost.")),
         (double.PositiveInfinity, new("above 1,000", "No. There is little gain, and none from T = 2,000. Use LoRA.")),
     ];
 
-    private static readonly PayOffRow Short = new(
+    public static PayOffRow Short { get; } = new(
         $"It leaves each worker fewer than {PlanText.FewSteps} steps.",
         "It is clearly higher. Train longer, or use fewer workers.");
+
+    public static PayOffRow ShortWithSlope { get; } = new(
+        $"It leaves each worker fewer than {PlanText.FewSteps} steps, but its rate follows the slope.",
+        "It may be higher. If it is, use fewer workers.");
 
     private static readonly PayOffRow Accumulates = new(
         "It accumulates at least four batches, which Dpwa divides.",
@@ -34,15 +43,21 @@ internal static class PayOff
         "It is about 5 % higher, and far higher if the rate is close to instability.",
         Condition: "If your learning rate is near the best one");
 
-    private static readonly PayOffRow Sgd = new("It uses SGD.", "It is 10 to 20 % higher.");
+    private static readonly PayOffRow RaisedRate = new(
+        "Its rate is a tenth of the best or less, and follows the slope.",
+        "It is about the same for a fine-tuning, and up to 10 % higher from scratch.",
+        Condition: IfCautious);
 
     public static PayOffRow CautiousRate { get; } = new(
-        "It has no accumulation to divide, and its rate is a tenth of the best or less.",
+        "Its rate is that low, but does not follow the slope, and it has no accumulation to divide.",
         "It is 5 to 50 % higher, unless you set the factor.",
-        Condition: "If your learning rate is a tenth of the best one or less");
+        Condition: IfCautious);
+
+    public static PayOffRow Sgd { get; } = new("It uses SGD.", "It is 10 to 20 % higher.");
 
     /// <summary>All rows, in the order of the page.</summary>
-    public static IEnumerable<PayOffRow> All => [.. Links.Select(link => link.Row), Short, Accumulates, NearBestRate, CautiousRate, Sgd];
+    public static IEnumerable<PayOffRow> All =>
+        [.. Links.Select(link => link.Row), Short, ShortWithSlope, Accumulates, NearBestRate, RaisedRate, CautiousRate, Sgd];
 
     /// <summary>Returns the row for a link; null unless the method is sparse gossip, with which the table was measured.</summary>
     public static PayOffRow? ForLink(RunEstimate estimate, LinkTraffic link) =>
@@ -52,9 +67,10 @@ internal static class PayOff
     public static IEnumerable<PayOffRow> ForRecipe(TrialReport trial)
     {
         // The other rows were measured with enough steps.
+        bool followsSlope = trial.MaxLrFactor is not null;
         if (trial.StepsPerWorker < PlanText.FewSteps)
         {
-            yield return Short;
+            yield return followsSlope ? ShortWithSlope : Short;
             yield break;
         }
 
@@ -76,6 +92,6 @@ internal static class PayOff
             yield break;
         if (trial.Optimizer == OptimizerKind.Adam)
             yield return NearBestRate;
-        yield return CautiousRate;
+        yield return followsSlope ? RaisedRate : CautiousRate;
     }
 }

@@ -1,11 +1,16 @@
+using Dpwa.Training;
 using TorchSharp.Modules;
 using IBetas = TorchSharp.torch.optim.IBetas;
 
 namespace Dpwa.TorchSharp.Binding;
 
 /// <summary>Steps the optimizers of a training, each with its settings scaled for the duration of its step.</summary>
-internal sealed class ScaledStep(OptimizerHelper[] optimizers, bool isScaled)
+/// <param name="optimizers">The program's optimizers.</param>
+/// <param name="isScaled">false to leave their settings unchanged.</param>
+/// <param name="measuresSlope">Whether the engine may raise the learning rate by the slope. That also needs a single optimizer.</param>
+internal sealed class ScaledStep(OptimizerHelper[] optimizers, bool isScaled, bool measuresSlope) : IDisposable
 {
+    private readonly SlopeProbe? _probe = measuresSlope && optimizers is [var only] ? new(only) : null;
     private readonly HashSet<OptimizerHelper> _stepped = [];
 
     /// <summary>The kind that the engine's scale is for. Optimizers of another kind keep their settings.</summary>
@@ -21,8 +26,20 @@ internal sealed class ScaledStep(OptimizerHelper[] optimizers, bool isScaled)
 
     public void End() => _stepped.Clear();
 
+    /// <summary>Returns what has been measured since the last call, for the engine's next scale.</summary>
+    public Slope? TakeSlope() => _probe?.Take();
+
+    public void Dispose() => _probe?.Dispose();
+
     public void Step(OptimizerHelper optimizer, OptimizerScale scale)
     {
+        if (scale.NeedsSlope)
+            _probe!.Measure();
+        else
+            _probe?.Forget();
+        if (_probe is { HasScheduleRisen: true })
+            scale = scale.WithoutBoost();
+
         Settings[] own = [];
         if (scale != OptimizerScale.None && KindOf(optimizer) == Kind)
             own = [.. optimizer.ParamGroups.Cast<ParamGroup>().Select(Read)];

@@ -6,7 +6,7 @@ using static System.FormattableString;
 namespace Dpwa.FinalMerge;
 
 /// <summary>Writes the last lines of a run: its time, the gain from the other workers, what was read, and where the model is.</summary>
-/// <remarks>A healthy run has four lines, which fit into 80 columns behind the launcher's prefix. Each problem adds a warning.</remarks>
+/// <remarks>A healthy run has four or five lines, which fit into 80 columns behind the launcher's prefix. Problems add warnings.</remarks>
 internal static class LastLines
 {
     /// <summary>Below this ratio of throughputs, the other workers were hardly worth it, and the user is told why.</summary>
@@ -39,6 +39,8 @@ internal static class LastLines
         if (Gain(run) is { } gain)
             yield return Information(gain);
         yield return Information(string.Join("; ", Facts(run)));
+        if (run.MeanLearningRateFactor is { } factor)
+            yield return Information(Invariant($"Learning rate × {factor:0.0} on average, as the slope of the loss allowed"));
         foreach (string warning in Absences(run).Concat(Warnings(run)))
             yield return Warning(warning);
         foreach (MessageLine line in WhereModelIs(run))
@@ -114,6 +116,7 @@ internal static class LastLines
         {
             Bottleneck.SlowWorker => Invariant($"{loss.Worker} was {loss.Amount:0.0} times slower"),
             Bottleneck.Link => $"{loss.Worker} spent {percent} of the time in exchanges. Larger batches or a faster link would help",
+            Bottleneck.Repeats when run.HasOwnData => $"{loss.Worker} repeated its data until the others had read theirs",
             Bottleneck.Repeats => $"{percent} of the {UnitOf(run)} were repeats, as after an outage or on a slow link",
             Bottleneck.End when run.MergeTime > 0.5 * loss.Amount * (run.Duration - run.StartupTime) =>
                 $"the final merge took {Words.Duration(run.MergeTime)}. A faster link or a longer run would help",

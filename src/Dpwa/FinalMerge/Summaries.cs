@@ -73,6 +73,7 @@ internal static class Summaries
                 .Select(entry => RowOf(entry, ShareOf(entry, final), training)),
         ];
         RunOutcome outcome = OutcomeOf(members, ledger, final, endedBy);
+        bool hasOwnData = ledger.Plan.Terms.Data == DataKind.Own;
         return new RunSummary
         {
             Outcome = outcome,
@@ -88,11 +89,11 @@ internal static class Summaries
             StartupTime = startup,
             MergeTime = totals.MergeTime,
             Loss = double.IsFinite(totals.Loss) ? totals.Loss : null,
-            Throughput = final is null ? null : Throughput.Of(trainers, read, startup, training, totals.MergeTime),
+            Throughput = final is null ? null : Throughput.Of(trainers, read, hasOwnData, startup, training, totals.MergeTime),
             Sharing = ProcessorSharing.Among(trainers),
             SavedBy = endedBy,
             HasLostFinalModel = members.All.Any(peer => peer.Announced is { Id.IsComplete: true }),
-            HasLostOwnData = ledger.Plan.Terms.Data == DataKind.Own && workers.Any(worker => worker.IsMissing),
+            HasOwnData = hasOwnData,
         };
     }
 

@@ -42,12 +42,14 @@ internal sealed record Throughput(double Ratio, WorkerEntry Fastest, MainLoss Lo
     /// <summary>Returns the throughput of a run; null if no worker has taken enough steps.</summary>
     /// <param name="trainers">The workers that have taken a step.</param>
     /// <param name="samplesRead">The samples in the final model, each counted once; 0 if the run has no plan and counts steps.</param>
+    /// <param name="hasOwnData">Whether each has trained for epochs of its own data set.</param>
     /// <param name="startup">The age of the run at its first step.</param>
     /// <param name="training">The time from that step to the final model.</param>
     /// <param name="merge">The part of that time which the final merge has taken.</param>
-    public static Throughput? Of(WorkerEntry[] trainers, long samplesRead, TimeSpan startup, TimeSpan training, TimeSpan merge)
+    public static Throughput? Of(
+        WorkerEntry[] trainers, long samplesRead, bool hasOwnData, TimeSpan startup, TimeSpan training, TimeSpan merge)
     {
-        var run = new Measurement(trainers, samplesRead, startup, training, merge);
+        var run = new Measurement(trainers, samplesRead, hasOwnData, startup, training, merge);
         WorkerEntry? fastest = trainers.Where(run.HasSpeed).MinBy(run.SecondsAlone);
         if (fastest is null || training <= TimeSpan.Zero)
             return null;
@@ -57,7 +59,8 @@ internal sealed record Throughput(double Ratio, WorkerEntry Fastest, MainLoss Lo
         return new Throughput(ratio, fastest, run.LargestLoss(fastest));
     }
 
-    private sealed class Measurement(WorkerEntry[] trainers, long samplesRead, TimeSpan startup, TimeSpan training, TimeSpan merge)
+    private sealed class Measurement(
+        WorkerEntry[] trainers, long samplesRead, bool hasOwnData, TimeSpan startup, TimeSpan training, TimeSpan merge)
     {
         private long AllWork => trainers.Sum(WorkOf);
 
@@ -75,11 +78,14 @@ internal sealed record Throughput(double Ratio, WorkerEntry Fastest, MainLoss Lo
             double Slowness(WorkerEntry worker) => IsTimed(worker) ? SecondsPerSample(worker) / SecondsPerSample(fastest) : 1;
             double Repeated() => (double)(AllWork - UsefulWork) / AllWork;
 
+            // A worker with its own data set repeats it until all others have read theirs.
+            double RepeatsOf(WorkerEntry worker) => hasOwnData ? worker.Samples - worker.OwnSamples : WorkOf(worker) * Repeated();
+
             (Bottleneck Kind, Func<WorkerEntry, double> SecondsOf)[] losses =
             [
                 (Bottleneck.SlowWorker, worker => Computing(worker) * (1 - 1 / Slowness(worker))),
                 (Bottleneck.Link, worker => worker.Time.Exchanges.TotalSeconds),
-                (Bottleneck.Repeats, worker => WorkOf(worker) * Repeated() * SecondsPerSample(fastest)),
+                (Bottleneck.Repeats, worker => RepeatsOf(worker) * SecondsPerSample(fastest)),
                 (Bottleneck.End, AtEnd),
                 (Bottleneck.Absence, worker => OutsideLoop(worker) - AtEnd(worker)),
                 (Bottleneck.Pauses, worker => worker.Time.Pauses.TotalSeconds),

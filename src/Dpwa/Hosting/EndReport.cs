@@ -47,6 +47,7 @@ internal sealed class EndReport(
         return summary with
         {
             LearningRateFactor = loop.Scaling.FinalFactor,
+            MeanLearningRateFactor = loop.Scaling.MeanFactor,
             Recipe = loop.Text.DescribeRecipe([.. members.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
         };
     }

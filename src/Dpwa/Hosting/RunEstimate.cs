@@ -47,6 +47,9 @@ internal sealed class RunEstimate(TrialReport trial)
         }
     }
 
+    /// <summary>Returns the upload in Mbit/s at which the weights take so many steps to send.</summary>
+    public double MegabitsFor(double transferTime) => On(megabits: 1).TransferTime / transferTime;
+
     /// <summary>Returns the prediction for a link. A worker sends what its method wants, or else what the link carries.</summary>
     public LinkTraffic On(double megabits)
     {

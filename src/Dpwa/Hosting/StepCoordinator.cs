@@ -64,6 +64,8 @@ internal sealed class StepCoordinator(
             timer.AddExchange(context.Now - began);
         else
             BeginTraining();
+        if (LogsPlan && loop.Progress.Fraction is { } progress)
+            loop.Text.WarnIfShort(progress);
     }
 
     /// <inheritdoc cref="IMethod.EndStepAsync"/>
@@ -106,7 +108,7 @@ internal sealed class StepCoordinator(
             return;
 
         string method = methods.Method.Name;
-        loop.Text.LogPlan(method, arrived: 1 + heartbeats.View.Live.Count(peer => peer.HasJoined));
+        loop.Text.LogPlan(method);
         if (loop.Plan.Request?.Data == DataKind.Own && method == GossipMethods.Sparse)
             context.Log.SparseWithOwnData();
     }

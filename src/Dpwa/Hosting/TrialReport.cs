@@ -52,8 +52,11 @@ internal sealed record TrialReport
     /// <summary>The factor of the learning rate after its ramp.</summary>
     public double LrFactor { get; init; }
 
-    /// <summary>The factor that suits a rate far below the best one.</summary>
-    public double CautiousLrFactor { get; init; }
+    /// <summary>The factor to which the slope can raise it; null if it does not follow the slope.</summary>
+    public double? MaxLrFactor { get; init; }
+
+    /// <summary>The factor that the user should set for a rate far below the best one; null if there is no need to.</summary>
+    public double? CautiousLrFactor { get; init; }
 
     /// <summary>Returns the report in the folder of a trial; null if there is none yet.</summary>
     public static TrialReport? In(StateStore folder) => StoredJson.TryParse(folder.Read(Entry), TrialJson.Default.TrialReport);

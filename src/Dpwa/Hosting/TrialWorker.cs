@@ -100,9 +100,10 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
             Accumulation = accumulation,
             RecipeAccumulation = recipeAccumulation,
             RecipeStepsPerStep = rule.RecipeSteps,
-            Optimizer = rule.Kind,
+            Optimizer = rule.Mode == ScalingMode.Manual ? OptimizerKind.None : rule.Kind,
             LrFactor = isScaled ? scaling.PlannedFactor(split) : 1,
-            CautiousLrFactor = isScaled ? rule.FactorForCautiousRate() : 1,
+            MaxLrFactor = rule.FollowsSlope ? rule.MaxFactor() : null,
+            CautiousLrFactor = isScaled ? rule.FactorForCautiousRate() : null,
         };
     }
 }

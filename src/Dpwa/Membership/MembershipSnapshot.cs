@@ -56,6 +56,28 @@ internal sealed class MembershipSnapshot(WorkerEntry self, WorkerEntry[] peers)
         }
     }
 
+    /// <summary>
+    /// The size of this worker's own data set divided by the mean size among the <see cref="Trainers"/>; null if any size is unknown.
+    /// </summary>
+    public double? RelativeDataSize
+    {
+        get
+        {
+            double samples = Self.OwnSamples;
+            bool lacksSize = Self.OwnSamples == 0;
+            foreach (WorkerEntry peer in Live)
+            {
+                if (peer.IsTraining)
+                {
+                    samples += peer.OwnSamples;
+                    lacksSize |= peer.OwnSamples == 0;
+                }
+            }
+
+            return lacksSize ? null : Self.OwnSamples / (samples / Trainers);
+        }
+    }
+
     /// <summary>The number of workers that train: this one, and the live peers that have reported a step and have not finished.</summary>
     public int Trainers
     {

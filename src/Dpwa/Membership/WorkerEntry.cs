@@ -85,7 +85,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
 
     public Processors Processors { get; init; }
 
-    /// <summary>With per-worker data sets, the number of samples in all of the worker's epochs; otherwise, 0.</summary>
+    /// <summary>The <see cref="Progress.PlanRequest.OwnSamples"/> of the worker's program.</summary>
     public long OwnSamples { get; init; }
 
     /// <summary>With per-worker data sets, those of its <see cref="Samples"/> that the worker has to read again.</summary>

@@ -485,14 +485,14 @@ internal static partial class LogMessages
 
     [LoggerMessage(
         EventId = 234,
-        Message = "{Reason}, so AD-PSGD would probably learn more than sparse gossip. It needs more traffic and host memory. To use it, "
+        Message = "{Reason}, AD-PSGD would probably learn more than sparse gossip. It needs more traffic and host memory. To use it, "
             + "start the run with '--method ad-psgd' on every machine, or set 'method: ad-psgd' in dpwa.yaml.")]
     public static partial void NetworkIsFast(this ILogger logger, LogLevel level, string reason);
 
     [LoggerMessage(
         151,
         LogLevel.Information,
-        "Each worker has its own data set, and sparse gossip loses accuracy if those are non-IID. Shuffle the data across the workers.")]
+        "Each worker has its own data set. If those are non-IID, expect about the accuracy of FedAvg, which is below that of pooled data.")]
     public static partial void SparseWithOwnData(this ILogger logger);
 
     [LoggerMessage(
@@ -728,8 +728,8 @@ internal static partial class LogMessages
         "The learning rate is multiplied by {Factor:0.##} while all {Workers} workers train{Ramp}. Your logs show your own rate.")]
     public static partial void FactorPlan(this ILogger logger, double factor, int workers, string ramp);
 
-    [LoggerMessage(201, LogLevel.Information, "Learning rate × {Factor:0.##} while {Workers} of {WorldSize} workers train")]
-    public static partial void FactorChanged(this ILogger logger, double factor, int workers, int worldSize);
+    [LoggerMessage(201, LogLevel.Information, "Learning rate × {Factor} while {Workers} of {WorldSize} workers train")]
+    public static partial void FactorChanged(this ILogger logger, string factor, int workers, int worldSize);
 
     [LoggerMessage(
         202,
@@ -741,9 +741,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         203,
         LogLevel.Information,
-        "This recipe is short for {Workers} workers: if all take part, each takes {Each:N0} of its {Steps:N0} steps, so expect a worse "
-            + "model than from one process. Train longer, or use fewer workers.")]
-    public static partial void RecipeIsShort(this ILogger logger, int workers, double each, double steps);
+        "This recipe is short for {Workers} workers: each takes {Each:N0} of its {Steps:N0} steps, so {Consequence}")]
+    public static partial void RecipeIsShort(this ILogger logger, int workers, double each, double steps, string consequence);
 
     [LoggerMessage(
         204,

@@ -31,9 +31,8 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
         ArgumentOutOfRangeException.ThrowIfNegative(steps!.Value, nameof(steps));
 
         // Workers with their own data can take over each other's steps, but not each other's epochs.
-        if (data == DataKind.Own)
-            data = DataKind.Counted;
-        return new PlanRequest(data, LengthUnit.Steps, steps.Value, samples, batchSize) { Seed = seed };
+        var request = new PlanRequest(data, LengthUnit.Steps, steps.Value, samples, batchSize) { Seed = seed };
+        return data == DataKind.Own ? request with { Data = DataKind.Counted, OwnDataSize = samples } : request;
     }
 
     /// <summary>The seed of the sample order. The seed of the worker that creates the plan applies to all.</summary>
@@ -58,6 +57,18 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     /// 0 if the counts are samples. Otherwise, they are whole batches, and this is the size of the data set, or -1 if it is not known.
     /// </summary>
     public long BatchedItems { get; init; }
+
+    /// <summary>The size of this worker's own data set if the plan only counts its steps; otherwise, 0.</summary>
+    public long OwnDataSize { get; init; }
+
+    /// <summary>The steps that the program counts if it takes several for each drawn batch, as GRPO can; otherwise, 0.</summary>
+    public long StepsWithRepeats { get; init; }
+
+    /// <summary>Whether the program maximizes a reward. Its loss is then about 0 throughout, and says nothing.</summary>
+    public bool HasReward { get; init; }
+
+    /// <summary>With its own data, the samples in all of this worker's epochs, or in one if the length is in steps; otherwise, 0.</summary>
+    public long OwnSamples => Data == DataKind.Own ? SamplesOfAllEpochs : OwnDataSize;
 
     /// <summary>The part of the request on which all workers of a run must agree.</summary>
     public RunTerms Terms => Data switch

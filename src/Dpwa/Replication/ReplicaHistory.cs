@@ -58,6 +58,9 @@ internal sealed class ReplicaHistory(int counter)
     /// <summary>The number of steps that have started.</summary>
     public long Step => Volatile.Read(ref _step);
 
+    /// <summary>The last <see cref="Step"/> in which the live model was replaced: by a copy, a load, or a recovery from a NaN.</summary>
+    public long ReplacedAt { get; private set; }
+
     /// <inheritdoc cref="ModelHistory.Grace"/>
     public double Grace { get => Volatile.Read(ref _grace); set => Volatile.Write(ref _grace, value); }
 
@@ -288,7 +291,11 @@ internal sealed class ReplicaHistory(int counter)
     {
         lock (_lock)
             _version = _version with { Loads = (byte)(_version.Loads + 1) };
+        MarkReplaced();
     }
+
+    /// <summary>Sets <see cref="ReplacedAt"/>. Only the training thread replaces the live model.</summary>
+    public void MarkReplaced() => ReplacedAt = Step;
 
     /// <summary>
     /// Records that the live model has received the updates from exchanges, or has been replaced with the shared state.
@@ -301,6 +308,9 @@ internal sealed class ReplicaHistory(int counter)
             if (isReplaced)
                 _missedClock = 0;
         }
+
+        if (isReplaced)
+            MarkReplaced();
     }
 
     /// <summary>Records that the live model becomes the shared state.</summary>

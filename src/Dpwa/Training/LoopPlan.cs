@@ -55,7 +55,9 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaHistory history, Da
         {
             if (!Ledger.Plan.Exists || HasNoLength)
                 return 0;
-            if (Request!.Data == DataKind.Own)
+            if (Request!.StepsWithRepeats > 0)
+                return Request.StepsWithRepeats;
+            if (Request.Data == DataKind.Own)
                 return (long)Math.Ceiling((double)Request.SamplesOfAllEpochs / Request.Batch);
             return (long)Math.Ceiling(StepsFor(Ledger.Plan.Total));
         }
@@ -72,7 +74,9 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaHistory history, Da
     {
         get
         {
-            if (Request!.Unit == LengthUnit.Steps)
+            if (Request!.StepsWithRepeats > 0)
+                return Request.StepsWithRepeats;
+            if (Request.Unit == LengthUnit.Steps)
                 return Request.Length;
             if (Request.Data == DataKind.Own)
                 return Steps;

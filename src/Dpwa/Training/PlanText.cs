@@ -12,6 +12,11 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
     /// <summary>With fewer steps per worker, a higher learning rate no longer makes up for the missing ones.</summary>
     public const int FewSteps = 200;
 
+    /// <summary>A worker that arrives after this progress no longer makes the recipe short.</summary>
+    private const double MaxProgressToWarn = 0.5;
+
+    private bool _hasWarned;
+
     private bool HasOwnData => plan.Request!.Data == DataKind.Own;
 
     private bool HasPlan => plan.Request is not null;
@@ -23,19 +28,31 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
 
     /// <summary>Logs the first two lines of a run: its length, as far as it is known, and what becomes of its recipe.</summary>
     /// <param name="method">The name of the averaging method.</param>
-    /// <param name="arrived">The number of workers that have joined so far, including this one.</param>
-    public void LogPlan(string method, int arrived)
+    public void LogPlan(string method)
     {
         if (HasPlan)
             plan.ReadLedger();
         LogLength();
         context.Log.Plan(LogLevel.Information, $"Method {method}{DescribeChanges()}");
-        if (scaling.FinalFactor is null)
+        if (scaling.FinalFactor is not null)
+            scaling.LogDetails(Split);
+    }
+
+    /// <summary>Warns once if the recipe is short for the workers that train. They arrive one by one, so call it in each step.</summary>
+    public void WarnIfShort(double progress)
+    {
+        if (_hasWarned || progress > MaxProgressToWarn || HasOwnData || scaling.SettledRule is not { } rule)
+            return;
+        double stepsPerWorker = plan.StepsPerWorker(rule.Workers);
+        bool losesHalfOfSteps = rule.RecipeSteps >= 2;
+        if (!losesHalfOfSteps || stepsPerWorker is 0 or >= FewSteps)
             return;
 
-        scaling.LogDetails(Split);
-        if (HasPlan)
-            WarnIfShort(HasToken ? arrived : scaling.WorldSize);
+        _hasWarned = true;
+        string consequence = rule.FollowsSlope
+            ? "the model may be worse than from one process. If it is, use fewer workers."
+            : "expect a worse model than from one process. Train longer, or use fewer workers.";
+        context.Log.RecipeIsShort(rule.Workers, stepsPerWorker, plan.RecipeSteps, consequence);
     }
 
     /// <summary>Returns what has become of the recipe, for the summary; null if Dpwa has not changed it.</summary>
@@ -53,7 +70,9 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
             parts.Add($"accumulation {own} instead of {recipe}");
         else if (own > 1)
             parts.Add($"accumulation {own}");
-        parts.Add(Invariant($"learning rate × {scaling.FinalFactor ?? 1:0.##} at the end"));
+        parts.Add(scaling.MeanFactor is { } mean
+            ? Invariant($"learning rate × {mean:0.0} on average")
+            : Invariant($"learning rate × {scaling.FinalFactor ?? 1:0.##} at the end"));
         return string.Join("; ", parts);
     }
 
@@ -79,7 +98,7 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
             return "train one model";
 
         bool countsSteps = request.Unit == LengthUnit.Steps;
-        string length = Count(request.Length, countsSteps ? "step" : "epoch");
+        string length = countsSteps ? Count(plan.RecipeSteps, "step") : Count(request.Length, "epoch");
         if (HasOwnData)
             return $"train on their own data for {length}";
 
@@ -102,22 +121,18 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
 
     private string DescribeFactor(string hint)
     {
-        double factor = scaling.FinalFactor is null ? 1 : Math.Round(scaling.PlannedFactor(Split), 2);
-        if (factor == 1)
+        string bySite = scaling.WeightsSites ? ", weighted by the sizes of the data sets" : "";
+        if (scaling.FinalFactor is null)
             return "unchanged";
+        if (context.Options.LearningRateFactor is { } given)
+            return Invariant($"× {given:0.##} as you have set{bySite}");
 
-        string times = Invariant($"× {factor:0.##}");
-        if (context.Options.LearningRateFactor is not null)
-            return $"{times} as you have set";
-        return HasToken ? $"up to {times}{hint}" : $"{times}{hint}";
-    }
-
-    private void WarnIfShort(int workers)
-    {
-        double stepsPerWorker = plan.StepsPerWorker(workers);
-        bool losesHalfOfSteps = !HasOwnData && workers >= 2 * plan.Split;
-        if (losesHalfOfSteps && stepsPerWorker is > 0 and < FewSteps)
-            context.Log.RecipeIsShort(workers, stepsPerWorker, plan.RecipeSteps);
+        // With a token, the number of workers is not known yet, and so neither is the lower end of a range.
+        ScalingRule rule = scaling.RuleForAll(Split);
+        if (Math.Round(rule.MaxFactor(), 2) == 1)
+            return scaling.WeightsSites ? "weighted by the sizes of the data sets" : "unchanged";
+        string times = HasToken ? Invariant($"up to × {rule.MaxFactor():0.##}") : $"× {rule.Describe()}";
+        return times + (scaling.WeightsSites ? bySite : hint);
     }
 
     private static string Count(double count, string unit) => count == 1 ? $"1 {unit}" : Invariant($"{count:#,0.##} {unit}s");

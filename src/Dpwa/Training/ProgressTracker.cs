@@ -56,8 +56,8 @@ internal sealed class ProgressTracker(
     /// <summary>Whether the run has advanced by more than a few global steps since this worker began its last one.</summary>
     public bool HasPaused => Metrics.Step > _beforeLastStep.Step + Reconciler.FewSteps;
 
-    /// <summary>The mean loss of the last steps of all workers; null if it is not known.</summary>
-    public double? RecentLoss => double.IsFinite(_recentLoss) ? _recentLoss : null;
+    /// <summary>The mean loss of the last steps of all workers; null if it is not known, or if the program has a reward.</summary>
+    public double? RecentLoss => double.IsFinite(_recentLoss) && plan.Request is not { HasReward: true } ? _recentLoss : null;
 
     /// <summary>The samples that all workers have trained on; null if the plan counts only steps or batches.</summary>
     public long? Samples => plan.Request is not null && plan.Unit == "samples" ? _samples : null;

@@ -1,3 +1,5 @@
+using static System.FormattableString;
+
 namespace Dpwa.Training;
 
 /// <summary>Specifies how far a program's optimizer is adapted to the workers. The values are part of the C interface.</summary>
@@ -8,7 +10,7 @@ internal enum ScalingMode
     /// <summary>The program has several optimizers or a reward. Such training is less stable, so it gets less, and keeps its β1.</summary>
     Limited,
 
-    /// <summary>Only <c>lr_factor</c> applies. Each worker has its own data, so a higher rate would drive the models apart.</summary>
+    /// <summary>The formula does not apply. Each worker has its own data, so a higher rate would drive the models apart.</summary>
     Manual,
 }
 
@@ -31,8 +33,24 @@ internal readonly record struct ScalingRule(OptimizerKind Kind, ScalingMode Mode
     /// <summary>Nothing has been measured beyond this factor, or this number of recipe steps in a step of SGD.</summary>
     private const double MaxMeasured = 8;
 
+    /// <summary>The slope can raise the factor to this many times N, because a step of gossip is worth less than a step in a row.</summary>
+    private const double MaxFactorPerWorker = 1.25;
+
+    /// <summary>A worker with most of the data would otherwise get a rate that its recipe does not tolerate.</summary>
+    private const double MaxSiteWeight = 2;
+
     /// <summary>Sparse gossip adds up the weight decay of this many times √N workers, as benchmarks/recipes/decay.py measures.</summary>
     private const double SparseGain = 0.85;
+
+    /// <summary>Whether the adapter measures the <see cref="Slope"/>.</summary>
+    public bool HasSlope { get; init; }
+
+    /// <summary>Whether a <see cref="SlopeBoost"/> raises the factor.</summary>
+    /// <remarks>
+    /// With a divided accumulation, no steps are missing, and a boost has done harm. With SGD, it has lost as much at a tuned rate as it
+    /// has gained at a cautious one.
+    /// </remarks>
+    public bool FollowsSlope => HasSlope && IsSparse && Workers > 1 && Split <= 1 && Kind != OptimizerKind.Sgd;
 
     /// <summary>N/d, the steps of the recipe that pass while each worker takes one.</summary>
     public double RecipeSteps => Workers / Split;
@@ -43,9 +61,11 @@ internal readonly record struct ScalingRule(OptimizerKind Kind, ScalingMode Mode
     /// <summary>Returns the factor of the learning rate at a progress from 0 to 1. A target below 1 applies at once.</summary>
     public static double Ramped(double target, double progress) => Math.Min(target, double.Lerp(1, target, Math.Min(1, progress / Ramp)));
 
-    /// <summary>Returns the default factor of the learning rate after the ramp.</summary>
+    /// <summary>Returns the default factor of the learning rate after the ramp, without a boost.</summary>
     public double Factor()
     {
+        if (Mode == ScalingMode.Manual)
+            return 1;
         double factor = Kind == OptimizerKind.Sgd ? FactorOfSgd() : FactorOfAdaptive();
         if (Mode != ScalingMode.Limited)
             return factor;
@@ -53,9 +73,25 @@ internal readonly record struct ScalingRule(OptimizerKind Kind, ScalingMode Mode
         return Math.Min(factor, limit);
     }
 
-    /// <summary>Returns the factor that makes up for the missing steps if the rate is far below the best one.</summary>
-    public double FactorForCautiousRate()
+    /// <summary>Returns the limit of the factor with a boost.</summary>
+    public double MaxFactor() => FollowsSlope ? Math.Min(MaxFactorPerWorker * Workers, MaxMeasured) : Factor();
+
+    /// <summary>Returns the factor or its range for the user, such as <c>2</c> or <c>2 to 5</c>.</summary>
+    public string Describe() => FollowsSlope ? Invariant($"{Factor():0.##} to {MaxFactor():0.##}") : Invariant($"{Factor():0.##}");
+
+    /// <summary>Returns the multiplier of the learning rate with which a worker's own data count by their size.</summary>
+    /// <remarks>
+    /// Gossip gives each step the same weight, and a worker repeats a small data set until the others are done. The speeds are left out,
+    /// because correcting for them has cost accuracy with IID data.
+    /// </remarks>
+    /// <param name="size">The size of the worker's data set divided by the mean size.</param>
+    public double SiteWeight(double size) => Math.Min(Kind == OptimizerKind.Sgd ? size : Math.Sqrt(size), MaxSiteWeight);
+
+    /// <summary>Returns the factor that makes up for the missing steps if the rate is far below the best; null if none is needed.</summary>
+    public double? FactorForCautiousRate()
     {
+        if (FollowsSlope || Mode == ScalingMode.Manual)
+            return null;
         if (IsSparse || Kind == OptimizerKind.Sgd)
             return Math.Min(RecipeSteps, MaxMeasured);
         return Math.Min(AveragingFactor, MaxMeasured);

@@ -33,7 +33,8 @@ internal sealed class TrainingLoop
         Plan = new LoopPlan(context, history, shard);
         Batches = new BatchQueue(context, history, Plan);
         Progress = new ProgressTracker(context, heartbeats, history, Plan, shard);
-        Scaling = new RecipeScaling(context, heartbeats, shard);
+        Scaling = new RecipeScaling(context, heartbeats, history, shard);
+        Text = new PlanText(context, Plan, Scaling);
     }
 
     public LoopPlan Plan { get; }
@@ -44,7 +45,7 @@ internal sealed class TrainingLoop
 
     public RecipeScaling Scaling { get; private set; }
 
-    public PlanText Text => new(_context, Plan, Scaling);
+    public PlanText Text { get; private set; }
 
     /// <summary>Measures the machine's processors; null in a simulation.</summary>
     public IProcessorMeter? Processors { get; init; }
@@ -61,9 +62,10 @@ internal sealed class TrainingLoop
         Batches.Begin(new SampleSelector(request, rank, _context.Id, ownRow));
         _history.Peers.Clear();
         Progress = new ProgressTracker(_context, _heartbeats, _history, Plan, _shard);
-        Scaling = new RecipeScaling(_context, _heartbeats, _shard);
+        Scaling = new RecipeScaling(_context, _heartbeats, _history, _shard);
+        Text = new PlanText(_context, Plan, Scaling);
         _batchesWithoutStep = 0;
-        _heartbeats.Declare(request.Terms, request.Data == DataKind.Own ? request.SamplesOfAllEpochs : 0);
+        _heartbeats.Declare(request.Terms, request.OwnSamples);
 
         // Workers may estimate the length slightly differently, so a peer's plan keeps its length. But a plan that the
         // model has at this point comes from a checkpoint, and the user may have added a few steps since.
@@ -93,14 +95,15 @@ internal sealed class TrainingLoop
         return true;
     }
 
-    /// <summary>Returns the scale of the optimizer's settings for the next step.</summary>
-    public OptimizerScale Scale(OptimizerKind kind, ScalingMode mode)
+    /// <summary>Returns the scale of the optimizer's settings for the next step; see <see cref="RecipeScaling.Next"/>.</summary>
+    public OptimizerScale Scale(OptimizerKind kind, ScalingMode mode, Slope? slope = null)
     {
+        int workers = _heartbeats.Liveness.Trainers;
         if (Progress.Fraction is not { } progress || !Plan.Ledger.Plan.Exists)
-            return Scaling.Next(kind, mode, Progress.AssumedFraction, _heartbeats.Liveness.Trainers, split: null);
+            return Scaling.Next(kind, mode, slope, Progress.AssumedFraction, new Trainers(workers, Split: null, RelativeDataSize: null));
         if (Progress.AwaitsLength)
             progress = Progress.AssumedFraction;
-        return Scaling.Next(kind, mode, progress, _heartbeats.Liveness.Trainers, Plan.Split);
+        return Scaling.Next(kind, mode, slope, progress, new Trainers(workers, Plan.Split, _heartbeats.View.RelativeDataSize));
     }
 
     /// <summary>Starts the <see cref="Timer"/>, at the beginning of the first step.</summary>

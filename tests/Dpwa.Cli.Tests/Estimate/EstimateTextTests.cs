@@ -43,7 +43,7 @@ public sealed partial class EstimateTextTests
             RecipeAccumulation = 1,
             RecipeStepsPerStep = 4,
             LrFactor = 2,
-            CautiousLrFactor = 4,
+            MaxLrFactor = 5,
         },
         ["two-calls"] = new()
         {
@@ -92,6 +92,26 @@ public sealed partial class EstimateTextTests
     [InlineData(1001, "above 1,000")]
     public void A_transfer_time_selects_its_row(double transferTime, string row) =>
         Assert.Equal(row, PayOff.ForLink(new RunEstimate(Lora), new LinkTraffic(20, transferTime, null, null))!.Case);
+
+    [Fact]
+    public void The_verdict_promises_a_gain_only_if_both_the_link_and_the_recipe_allow_it()
+    {
+        TrialReport[] trials =
+        [
+            Lora with { MaxUpload = 24 },
+            Lora with { MaxUpload = 20 },
+            Lora with { StepsPerWorker = 150 },
+            Lora with { StepsPerWorker = 150, MaxLrFactor = 5 },
+            Lora with { StepsPerWorker = null },
+            Lora with { Optimizer = OptimizerKind.Sgd },
+            Lora with { Method = "ad-psgd" },
+        ];
+
+        IEnumerable<string> firstWords = trials.Select(trial => Verdict.Of(new RunEstimate(trial)).Split(' ', ',')[0]);
+
+        Assert.Equal(["Yes", "Probably", "Probably", "Maybe", "Maybe", "Maybe", "Unknown"], firstWords);
+        Assert.All(trials[1..], trial => Assert.DoesNotContain("twice", TextOf(trial)));
+    }
 
     [Fact]
     public void Sgd_gets_its_own_row() => Assert.Equal(

@@ -67,6 +67,12 @@ public sealed class ThroughputTests
     }
 
     [Fact]
+    public void A_small_site_that_repeats_its_data_is_no_outage() => AssertCause(
+        "1.1",
+        "w2 repeated its data until the others had read theirs",
+        Summary(First with { OwnSamples = 8000 }, Second with { OwnSamples = 800 }, read: 8800));
+
+    [Fact]
     public void A_lost_worker_is_no_faster_for_the_steps_after_its_last_heartbeat()
     {
         WorkerEntry lost = Second with { Steps = 100, Samples = 800, Time = new(Seconds(5), Steps: 50), Status = MemberStatus.Exited };
@@ -163,6 +169,7 @@ public sealed class ThroughputTests
     {
         WorkerEntry[] workers = [first, second];
         long samples = read ?? first.Samples + second.Samples;
+        bool hasOwnData = first.OwnSamples > 0;
         TimeSpan training = Seconds(100 + merge);
         return new RunSummary
         {
@@ -172,10 +179,11 @@ public sealed class ThroughputTests
             StartupTime = Startup,
             MergeTime = Seconds(merge),
             Loss = 1.829,
+            HasOwnData = hasOwnData,
             SavedBy = "w1",
             SavedTo = "/out",
             Workers = [.. workers.Select(worker => new WorkerShare(worker.Name, worker.Steps, worker.Samples, Contribution.Merged))],
-            Throughput = Throughput.Of(workers, samples, Startup, training, Seconds(merge)),
+            Throughput = Throughput.Of(workers, samples, hasOwnData, Startup, training, Seconds(merge)),
             Sharing = ProcessorSharing.Among(workers),
         };
     }

@@ -1,4 +1,5 @@
 using System.Globalization;
+using Dpwa.FinalMerge;
 using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Tests.Shared;
@@ -12,6 +13,9 @@ public sealed class RecipeScalingTests
 {
     /// <summary>The steps of the recipe.</summary>
     private const int Steps = 1600;
+
+    private static readonly DpwaOptions Sparse = new() { Method = "sparse" };
+    private static readonly Slope Downhill = new(-1);
 
     [Theory]
     [InlineData("sparse", OptimizerKind.Adam, 1, 1, 1)]
@@ -78,7 +82,7 @@ public sealed class RecipeScalingTests
         run.Start(..2).Until(0.3);
 
         run.AssertFactor(factor, from: 0.005, to: 0.3);
-        Assert.Equal([factor], run.LoggedFactors(nameof(LogMessages.FactorChanged)));
+        Assert.Equal(factor, Assert.Single(run.LoggedFactors(nameof(LogMessages.FactorChanged))), tolerance: 0.006);
     }
 
     [Fact]
@@ -110,6 +114,127 @@ public sealed class RecipeScalingTests
 
         Assert.Equal([factor], run.LoggedFactors(nameof(LogMessages.FactorPlan)));
         Assert.Equal(cautious, run.LoggedFactors(nameof(LogMessages.CautiousFactor)));
+    }
+
+    [Theory]
+    [InlineData(OptimizerKind.Adam, 2, 2.5)]
+    [InlineData(OptimizerKind.Adam, 4, 5)]
+    [InlineData(OptimizerKind.Adaptive, 8, 8)]
+    public void After_the_ramp_a_falling_loss_raises_the_factor_to_its_limit(OptimizerKind kind, int workers, double limit)
+    {
+        using var run = new Team(workers, Sparse) { Kind = kind, Slope = _ => Downhill };
+        run.Start(..).Until(0.5);
+
+        run.AssertRamp(Math.Min(2, Math.Sqrt(workers)), from: 0.02);
+        run.AssertFactor(limit, from: 0.35, to: 0.5);
+        Assert.Contains(run.Training.Logged(nameof(LogMessages.Plan)), line => $"{line}".Contains($" to {limit} (change"));
+        Assert.Empty(run.Training.Logged(nameof(LogMessages.CautiousFactor)));
+
+        // The weights shrink by the product of both factors, which must not depend on the slope.
+        Assert.Single(run.Readings.Where(one => one.Progress > 0.1).DistinctBy(one => Math.Round(Shrinkage(one.Scale), 6)));
+
+        static double Shrinkage(OptimizerScale scale) => scale.LearningRate * scale.WeightDecay;
+    }
+
+    [Theory]
+    [InlineData("ad-psgd", OptimizerKind.Adam, 1, null, 4)]
+    [InlineData("sparse", OptimizerKind.Sgd, 1, null, 2)]
+    [InlineData("sparse", OptimizerKind.Adam, 2, null, 1.414214)]
+    [InlineData("sparse", OptimizerKind.Adam, 1, 3.0, 3)]
+    public void The_slope_has_no_effect_with_averaging_SGD_a_divided_batch_or_a_given_factor(
+        string method, OptimizerKind kind, int split, double? given, double factor)
+    {
+        var options = new DpwaOptions { Method = method, LearningRateFactor = given };
+        using var run = new Team(4, options) { Kind = kind, Split = split, Slope = _ => Downhill };
+        run.Start(..).Until(0.4);
+
+        run.AssertFactor(factor, from: 0.2, to: 0.4);
+        Assert.DoesNotContain(run.Readings, one => one.Scale.NeedsSlope);
+    }
+
+    [Theory]
+    [InlineData(1, false)]
+    [InlineData(-1, true)]
+    public void The_factor_returns_to_the_formula_if_the_loss_or_the_schedule_rises(double slope, bool hasScheduleRisen)
+    {
+        using var run = new Team(4, Sparse) { Slope = progress => progress < 0.4 ? Downhill : new Slope(slope, hasScheduleRisen) };
+        run.Start(..).Until(0.6);
+
+        run.AssertFactor(5, from: 0.3, to: 0.4);
+        run.AssertFactor(2, from: hasScheduleRisen ? 0.4 : 0.43, to: 0.6);
+    }
+
+    [Theory]
+    [InlineData(double.NaN)]
+    [InlineData(double.NegativeInfinity)]
+    [InlineData(0)]
+    public void A_step_with_an_overflow_or_without_a_gradient_does_not_count(double slope)
+    {
+        using var run = new Team(4, Sparse) { Slope = _ => new Slope(slope) };
+        run.Start(..).Until(0.4);
+
+        run.AssertFactor(2, from: 0.2, to: 0.4);
+    }
+
+    [Fact]
+    public void The_steps_after_a_load_do_not_count()
+    {
+        using var run = new Team(4, Sparse) { Slope = progress => progress < 0.3 ? Downhill : new Slope(1) };
+        run.Start(..).Until(0.29);
+        run.BeforeScale = dpwa => dpwa.Worker.Parts.Model!.Parts.Replica.History.Load();
+        run.Until(0.4);
+
+        run.AssertFactor(5, from: 0.29, to: 0.4);
+    }
+
+    [Fact]
+    public void Noise_hardly_raises_the_factor()
+    {
+        var boost = new SlopeBoost();
+        var random = new Random(1);
+
+        double mean = Enumerable.Range(0, 100_000).Average(_ => boost.Next(random.NextDouble() - 0.5, limit: 2.5));
+
+        Assert.InRange(mean, 1, 1.05);
+    }
+
+    [Fact]
+    public void The_limit_counts_the_workers_that_train_and_the_last_lines_give_the_mean()
+    {
+        using var run = new Team(4, Sparse) { Slope = _ => Downhill };
+        run.Start(..2).Training.RunLoops();
+
+        run.AssertFactor(2.5, from: 0.25, to: 0.9);
+        Assert.Equal(["1.41 to 2.5"], run.Training.Logged(nameof(LogMessages.FactorChanged)).Select(line => line["Factor"]));
+        Assert.Contains(
+            "Learning rate × 2.5 on average, as the slope of the loss allowed",
+            LastLines.Of(run.Training[0].Merged!.Summary).Select(line => line.Text));
+    }
+
+    [Theory]
+    [InlineData(OptimizerKind.Sgd, 2, 1.5, 0.5)]
+    [InlineData(OptimizerKind.Adam, 2, 1.224745, 0.707107)]
+    [InlineData(OptimizerKind.Sgd, 4, 2, 0.8)]
+    [InlineData(OptimizerKind.None, 2, 1, 1)]
+    public void With_own_data_a_worker_counts_by_its_samples_among_those_that_train(
+        OptimizerKind kind, int workers, double large, double small)
+    {
+        using var run = new Team(5) { Kind = kind, Mode = ScalingMode.Manual, OwnSizes = [300, 100, 50, 50, 10_000] };
+        run.Start(..workers).Until(0.5);
+
+        Assert.Equal(large, run.Training[0].Dpwa.Status.LrFactor, 1e-6);
+        Assert.Equal(small, run.Training[1].Dpwa.Status.LrFactor, 1e-6);
+    }
+
+    [Fact]
+    public void A_site_that_has_died_has_no_share()
+    {
+        using var run = new Team(2) { Mode = ScalingMode.Manual, OwnSizes = [300, 900] };
+        run.Start(..).Until(0.1);
+        run.Training.Cluster.Kill(1);
+        run.Until(0.95);
+
+        Assert.Equal(1, run.Training[0].Dpwa.Status.LrFactor);
     }
 
     [Fact]
@@ -165,15 +290,40 @@ public sealed class RecipeScalingTests
     }
 
     [Theory]
-    [InlineData(4, 1, 0)]
-    [InlineData(10, 1, 1)]
-    [InlineData(10, 10, 0)]
-    public void One_line_says_if_the_recipe_is_too_short_for_its_workers(int workers, int split, int lines)
+    [InlineData(4, 4, 1, 0)]
+    [InlineData(10, 10, 1, 1)]
+    [InlineData(10, 10, 10, 0)]
+    [InlineData(12, 4, 1, 0)]
+    [InlineData(12, 10, 1, 1)]
+    public void One_line_says_if_the_recipe_is_too_short_for_the_workers_that_train(int worldSize, int workers, int split, int lines)
     {
-        using var run = new Team(workers) { Split = split };
-        run.Start(..).Until(0.01);
+        using var run = new Team(worldSize) { Split = split };
+        run.Start(..workers).Until(0.3);
 
-        Assert.Equal(lines, run.Training.Logged(nameof(LogMessages.RecipeIsShort)).Length);
+        string expected = "RecipeIsShort: This recipe is short for 10 workers: each takes 160 of its 1,600 steps, so expect a worse model "
+            + "than from one process. Train longer, or use fewer workers.";
+        IEnumerable<string> warnings = run.Training.Logged(nameof(LogMessages.RecipeIsShort)).Select(line => $"{line}");
+        Assert.Equal(Enumerable.Repeat(expected, lines), warnings);
+    }
+
+    [Fact]
+    public void Workers_that_come_after_the_first_step_can_make_a_recipe_short_but_with_the_slope_it_only_may_be_worse()
+    {
+        using var run = new Team(10, Sparse) { Slope = _ => Downhill };
+        run.Start(..1).Until(0.05);
+        run.Start(1..).Until(0.3);
+
+        string warning = Assert.Single(run.Training.Logged(nameof(LogMessages.RecipeIsShort))).ToString();
+        Assert.Contains("10 workers: each takes 160 of its 1,600 steps, so the model may be worse", warning);
+    }
+
+    [Fact]
+    public void A_run_with_a_reward_reports_no_loss()
+    {
+        using var run = new Team(2) { HasReward = true };
+        run.Start(..).Training.RunLoops();
+
+        Assert.Null(run.Training[0].Merged!.Summary.Loss);
     }
 
     [Fact]
@@ -206,6 +356,16 @@ public sealed class RecipeScalingTests
 
         public int Split { get; init; } = 1;
 
+        /// <summary>The slope at a progress; null if the workers do not measure it.</summary>
+        public Func<double, Slope>? Slope { get; init; }
+
+        /// <summary>The size of each worker's own data set, for one epoch; null if they share the steps.</summary>
+        public int[]? OwnSizes { get; init; }
+
+        public bool HasReward { get; init; }
+
+        public Action<DpwaConnection>? BeforeScale { get; set; }
+
         public Func<double, double> Loss { get; init; } = progress => 4 - 3 * progress;
 
         public List<(double Progress, OptimizerScale Scale)> Readings { get; } = [];
@@ -213,7 +373,7 @@ public sealed class RecipeScalingTests
         public Team Start(Range ranks)
         {
             foreach (ScenarioWorker worker in Training.Workers[ranks])
-                Training.StartLoop(worker, Loop, progress => worker.ReportedLoss = Loss(progress));
+                Training.StartLoop(worker, dpwa => Loop(dpwa, worker.Index), progress => worker.ReportedLoss = Loss(progress));
             return this;
         }
 
@@ -237,16 +397,20 @@ public sealed class RecipeScalingTests
 
         public void Dispose() => Training.Dispose();
 
-        private IEnumerable<double> Loop(DpwaConnection dpwa)
+        private IEnumerable<double> Loop(DpwaConnection dpwa, int rank)
         {
-            var plan = PlanRequest.Of(Dpwa.Progress.DataKind.Counted, 1, 1, epochs: null, Steps / Split, seed: 0);
-            dpwa.Worker.BeginPlan(plan with { WorkersPerStep = Split });
+            PlanRequest plan = OwnSizes is null
+                ? PlanRequest.Of(Dpwa.Progress.DataKind.Counted, 1, 1, epochs: null, Steps / Split, seed: 0)
+                : PlanRequest.Of(Dpwa.Progress.DataKind.Own, OwnSizes[rank], 1, epochs: 1, steps: null, seed: 0);
+            dpwa.Worker.BeginPlan(plan with { WorkersPerStep = Split, HasReward = HasReward });
             while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
             {
                 dpwa.Worker.Loop.Batches.Draw(1);
                 dpwa.Worker.Loop.Batches.Consume();
-                Readings.Add((dpwa.Progress!.Value, dpwa.Worker.Loop.Scale(Kind, Mode)));
-                yield return dpwa.Progress.Value;
+                BeforeScale?.Invoke(dpwa);
+                double progress = dpwa.Progress!.Value;
+                Readings.Add((progress, dpwa.Worker.Loop.Scale(Kind, Mode, Slope?.Invoke(progress))));
+                yield return progress;
             }
         }
     }

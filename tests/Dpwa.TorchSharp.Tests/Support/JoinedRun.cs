@@ -51,6 +51,8 @@ internal sealed class JoinedRun(int workers) : IDisposable
 
     public Func<OptimizerHelper, optim.lr_scheduler.LRScheduler?> Scheduler { get; init; } = one => optim.lr_scheduler.StepLR(one, 1, 0.5);
 
+    public Func<IEnumerable<Parameter>, OptimizerHelper> Optimizer { get; init; } = weights => optim.SGD(weights, Rate);
+
     public SchedulerInterval? Interval { get; init; } = SchedulerInterval.Epoch;
 
     public Func<double, double>? Schedule { get; init; }
@@ -79,7 +81,7 @@ internal sealed class JoinedRun(int workers) : IDisposable
     /// <summary>Trains without Dpwa. Its logs are numbered as those of the workers would be under DistributedDataParallel.</summary>
     public Observations Alone()
     {
-        (Sequential net, SGD optimizer, optim.lr_scheduler.LRScheduler? scheduler) = Create(rank: 0);
+        (Sequential net, OptimizerHelper optimizer, optim.lr_scheduler.LRScheduler? scheduler) = Create(rank: 0);
         var seen = new Observations();
         for (int epoch = 0; epoch < Epochs; epoch++)
         {
@@ -128,10 +130,10 @@ internal sealed class JoinedRun(int workers) : IDisposable
     }
 
     /// <summary>Joins with a new model.</summary>
-    public (DpwaTraining Training, IEnumerable<IReadOnlyList<long>> Loader, Sequential Net, SGD Optimizer) Join(
+    public (DpwaTraining Training, IEnumerable<IReadOnlyList<long>> Loader, Sequential Net, OptimizerHelper Optimizer) Join(
         int rank, int accumulation = 1)
     {
-        (Sequential net, SGD optimizer, optim.lr_scheduler.LRScheduler? scheduler) = Create(rank);
+        (Sequential net, OptimizerHelper optimizer, optim.lr_scheduler.LRScheduler? scheduler) = Create(rank);
         Averages.Add(Own(nn.Sequential(nn.Linear(4, 1))));
         var options = new DpwaTrainingOptions
         {
@@ -173,7 +175,8 @@ internal sealed class JoinedRun(int workers) : IDisposable
         Logs.Dispose();
     }
 
-    private static double Backward(Sequential net, SGD optimizer, IReadOnlyList<long> batch, Observations seen, int epoch, double progress)
+    private static double Backward(
+        Sequential net, OptimizerHelper optimizer, IReadOnlyList<long> batch, Observations seen, int epoch, double progress)
     {
         using DisposeScope scope = NewDisposeScope();
         Tensor inputs = (tensor(batch.ToArray(), float32).unsqueeze(1) * arange(1, 5, float32)).sin();
@@ -187,7 +190,7 @@ internal sealed class JoinedRun(int workers) : IDisposable
 
     private async ValueTask TrainAsync(int rank, double slowdown, TimeSpan? until)
     {
-        (DpwaTraining training, IEnumerable<IReadOnlyList<long>> loader, Sequential net, SGD optimizer) = Join(rank);
+        (DpwaTraining training, IEnumerable<IReadOnlyList<long>> loader, Sequential net, OptimizerHelper optimizer) = Join(rank);
         RunMetrics logged = training.Metrics;
         foreach (int epoch in training.Epochs)
         {
@@ -232,7 +235,7 @@ internal sealed class JoinedRun(int workers) : IDisposable
         return done.Task;
     }
 
-    private (Sequential, SGD, optim.lr_scheduler.LRScheduler?) Create(int rank)
+    private (Sequential, OptimizerHelper, optim.lr_scheduler.LRScheduler?) Create(int rank)
     {
         // Each rank starts from other weights, as in a program without a seed.
         using (no_grad())
@@ -240,7 +243,7 @@ internal sealed class JoinedRun(int workers) : IDisposable
             Sequential net = Own(nn.Sequential(nn.Linear(4, 1)));
             net.parameters().ToList().ForEach(parameter => parameter.fill_(-1 - rank));
             Prepare(rank, net);
-            SGD optimizer = Own(optim.SGD(net.parameters().Where(parameter => parameter.requires_grad), Rate));
+            OptimizerHelper optimizer = Own(Optimizer(net.parameters().Where(parameter => parameter.requires_grad)));
             return (net, optimizer, Scheduler(optimizer));
         }
     }

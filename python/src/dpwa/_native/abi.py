@@ -17,7 +17,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 25
+ABI = 26
 BUFFERS = 16
 OK = 0
 PENDING = 1
@@ -212,6 +212,9 @@ class Plan(Structure):
         ("seed", c_int64),
         ("accumulation", c_int32),
         ("recipe_accumulation", c_int32),
+        ("own_data_size", c_int64),
+        ("steps_with_repeats", c_int64),
+        ("has_reward", c_int32),
     ]
 
 
@@ -222,6 +225,16 @@ class Scale(Structure):
         ("workers", c_double),
         ("beta1_phase", c_double),
         ("beta2_power", c_double),
+        ("boost", c_double),
+        ("needs_slope", c_uint8),
+    ]
+
+
+class Slope(Structure):
+    _fields_ = [
+        ("is_measured", c_int32),
+        ("has_schedule_risen", c_int32),
+        ("value", c_double),
     ]
 
 
@@ -255,6 +268,7 @@ class StepState(Structure):
         ("relative_size", c_double),
         ("optimizer", c_int32),
         ("scaling_mode", c_int32),
+        ("slope", Slope),
         ("scale", Scale),
         ("position", Position),
         ("has_tracker", c_int32),
@@ -353,6 +367,8 @@ class Simulation(Structure):
         ("count", c_int32),
         ("optimizer", c_int32),
         ("ddp_ranks", c_int32),
+        ("own_data_size", c_int64),
+        ("slope", Slope),
         ("scale", Scale),
     ]
 

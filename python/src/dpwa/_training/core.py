@@ -141,10 +141,15 @@ class TrainingCore:
             self._checks.changed_frozen,
         )
         self.boundaries = StepBoundaries(optimizers, feed, self._end_step)
-        self.rates = StepRates(optimizers, recipe.may_scale, self._before_step, self._after_step)
-        self._scaling_mode = recipe.scaling_mode(feed)
+        self.rates = StepRates(
+            optimizers,
+            is_scaled=recipe.may_scale,
+            measures_slope=not feed.has_own_data,
+            before=self._before_step,
+            after=self._after_step,
+        )
         self.engine.step_state.optimizer = self.rates.kind
-        self.engine.step_state.scaling_mode = self._scaling_mode
+        self.engine.step_state.scaling_mode = recipe.scaling_mode(feed)
         self._ema_updates = self._hook_ema_updates()
         _open[name, config_file] = self
 
@@ -342,9 +347,11 @@ class TrainingCore:
     ) -> abi.StepState:
         """Lets the engine average the model, and moves all parts to the run's new position."""
         self._publish_schedules()
+        self.engine.step_state.slope = self.rates.take_slope()
         step = self.engine.step(loss, consumed, counted, tokens)
-        is_manual = self._scaling_mode == abi.MANUAL_SCALING
-        self.rates.scale(step.scale, 1 if is_manual else step.relative_size)
+        # With its own data, the engine has already weighted the worker by its samples.
+        counts_ranks = self.recipe.may_scale and not self.feed.has_own_data
+        self.rates.scale(step.scale, step.relative_size if counts_ranks else 1)
         self.position.move_to_step(step)
         self._is_main = bool(step.is_main) and self._may_be_main()
         self.schedules.move(ends_step=self.stage is Stage.TRAINING)

@@ -26,6 +26,9 @@ def plan_for(feed: Feed, steps: int) -> abi.Plan:
     plan.accumulation = feed.accumulation
     plan.recipe_accumulation = feed.accumulation * feed.split
     plan.batched_items = _batched_items(feed)
+    plan.has_reward = feed.is_on_policy
+    if feed.has_own_data and mode is DataMode.COUNTED:
+        plan.own_data_size = (feed.steps_per_epoch or 0) * samples_per_step
 
     if feed.engine_chooses:
         _describe_draws(plan, feed, steps)
@@ -76,6 +79,7 @@ def _describe_draws(plan: abi.Plan, feed: Feed, steps: int) -> None:
 def _count_repeats_once(plan: abi.Plan, feed: Feed, steps: int, repeats: int) -> None:
     """Adapts the plan to a sampler that repeats each batch. All repeats come from a single draw."""
     plan.batch = max(1, feed.accumulation // repeats)
+    plan.steps_with_repeats = steps
     if not feed.epochs:
         draws = steps * feed.accumulation / repeats
         plan.length = math.ceil(draws / plan.batch)

@@ -23,6 +23,7 @@ from ._foreign import ForeignOptimizer
 from ._groups import ParamGroup, setting_like
 from ._hooks import StepArguments, StepHooks
 from ._kinds import has_decoupled_decay, is_torchao_adam, kind_of
+from ._slope import SlopeProbe
 
 
 class StepRates:
@@ -30,6 +31,8 @@ class StepRates:
 
     Args:
         is_scaled: ``False`` to leave the settings unchanged.
+        measures_slope: Whether the engine may raise the learning rate by the slope of the loss.
+            That needs a single optimizer of PyTorch, so it has no effect with others.
         before: Is called before each step, while the optimizer still has the script's settings.
         after: Is called after each step, when it has them again.
 
@@ -43,6 +46,7 @@ class StepRates:
         self,
         optimizers: Sequence[Optimizer],
         is_scaled: bool,
+        measures_slope: bool = False,
         before: Callable[[Optimizer], None] = lambda _: None,
         after: Callable[[Optimizer], None] = lambda _: None,
     ) -> None:
@@ -53,9 +57,12 @@ class StepRates:
         kinds = [kind_of(optimizer) if is_scaled else abi.UNSCALED for optimizer in optimizers]
         self.kind = abi.ADAM if abi.ADAM in kinds else kinds[-1]
         self._kinds = dict(zip(optimizers, kinds))
-        self._scale = abi.Scale(learning_rate=1, weight_decay=1)
+        self._scale = abi.Scale(learning_rate=1, weight_decay=1, boost=1)
         self._relative_size = 1.0
         self._has_warned_of_size = False
+        # The schedule of a foreign optimizer cannot be seen, and its gradients may not exist yet.
+        is_readable = len(optimizers) == 1 and not isinstance(optimizers[0], ForeignOptimizer)
+        self._probe = SlopeProbe(optimizers[0]) if measures_slope and is_readable else None
         #: the group, the key and the script's value of each setting that is currently overridden
         self._overridden: list[tuple[ParamGroup, str, object]] = []
 
@@ -87,6 +94,10 @@ class StepRates:
                 math.sqrt(size),
                 size,
             )
+
+    def take_slope(self) -> abi.Slope:
+        """Returns what has been measured since the last call, for the engine's next scale."""
+        return self._probe.take() if self._probe else abi.Slope()
 
     def freeze(self, models: Sequence[torch.nn.Module]) -> None:
         """Makes further steps no-ops, which also undo any change to the running statistics."""
@@ -126,11 +137,14 @@ class StepRates:
         self, optimizer: Optimizer, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> StepArguments | None:
         self._before(optimizer)
-        self._apply(optimizer)
+        self._restore()  # The previous step may have raised an exception before it could.
 
         # The first positional argument is the optimizer itself.
         closure = kwargs.get("closure") or next(iter(args[1:]), None)
-        if not self._overridden or not callable(closure):
+        if not callable(closure):
+            self._measure_slope()
+        self._apply(optimizer)
+        if not callable(closure) or not (self._overridden or self._scale.needs_slope):
             return None
         closure = self._with_script_settings(closure, optimizer)
         if "closure" in kwargs:
@@ -146,11 +160,26 @@ class StepRates:
         def wrapper() -> object:
             self._restore()
             try:
-                return closure()
+                loss = closure()
+                self._measure_slope()
+                return loss
             finally:
                 self._apply(optimizer)
 
         return wrapper
+
+    def _measure_slope(self) -> None:
+        """Call it when the gradients are complete, and the optimizer has the script's settings."""
+        if self._probe is None:
+            return
+        if self.is_frozen or not self._scale.needs_slope:
+            self._probe.forget()
+            return
+        self._probe.measure()
+        if self._probe.has_schedule_risen:
+            self._scale.learning_rate /= self._scale.boost
+            self._scale.weight_decay *= self._scale.boost
+            self._scale.boost = 1
 
     def _after_step(self, optimizer: Optimizer) -> None:
         self._restore()

@@ -31,6 +31,7 @@ internal sealed class AnchorReplacement(
         {
             runner.ResetAll();
             staging.Update();
+            replica.History.MarkReplaced();
         }
 
         runner.HasFoundNotFinite = false;

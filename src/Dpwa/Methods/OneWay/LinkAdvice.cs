@@ -66,7 +66,7 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
 
     private void AdviseIfFast(double bytesPerSecond, TimeSpan roundTrip)
     {
-        // Sparse gossip loses much more with non-IID data, so AD-PSGD is then the better method as long as it keeps up at all.
+        // With non-IID data and SGD, AD-PSGD is the better method as long as it keeps up at all. With AdamW, it is the worse one.
         bool hasOwnData = heartbeats.Header.Terms.Data == DataKind.Own;
         double allowedSteps = hasOwnData ? MethodChoice.MaxStepsPerSwap : 1;
         bool isFast = context.PayloadBytes <= bytesPerSecond * (allowedSteps * ShortestStep() - roundTrip).TotalSeconds;
@@ -78,9 +78,9 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
 
         // With common data, AD-PSGD gains so little that a healthy run does not mention it.
         if (hasOwnData)
-            context.Log.NetworkIsFast(LogLevel.Information, "Each worker has its own data set, and the network is fast");
+            context.Log.NetworkIsFast(LogLevel.Information, "With own data on so fast a network, and if you use SGD");
         else
-            context.Log.NetworkIsFast(LogLevel.Debug, "The network can carry the whole model within one training step");
+            context.Log.NetworkIsFast(LogLevel.Debug, "Because the network can carry the whole model within one training step");
     }
 
     /// <summary>Returns the step of the fastest worker, because any link looks fast to a straggler.</summary>

@@ -1,0 +1,143 @@
+"""Measures whether the loss still falls in the direction in which the weights have last moved.
+
+The engine turns that into a factor of the learning rate; see ``docs/concepts/recipes.md``.
+"""
+
+from __future__ import annotations
+
+import math
+
+import torch
+from torch import Tensor
+from torch.optim import Optimizer
+
+from .._frameworks.torch_internals import local_tensor
+from .._native import abi
+from ..adapters._shards import has_plain_memory
+
+# The sample has about this many weights at most. Only the sign of the result counts, and the noise
+# of a batch changes that more often than the choice of the weights does.
+SAMPLE_SIZE = 65_536
+
+
+class SlopeProbe:
+    """Multiplies the gradient of each step with the change of the weights since the step before.
+
+    It keeps one sample of the weights, and reads none of the optimizer's state.
+
+    Attributes:
+        has_schedule_risen: Whether any group's learning rate has risen since :meth:`take`.
+    """
+
+    def __init__(self, optimizer: Optimizer) -> None:
+        self.has_schedule_risen = False
+        self._optimizer = optimizer
+        self._rates: list[float] = []
+        self._weights: Tensor | None = None
+        self._slope: Tensor | None = None
+        #: a slope on its way from a GPU, and the event of its arrival
+        self._in_flight: tuple[Tensor, torch.cuda.Event] | None = None
+
+    @torch.no_grad()
+    def measure(self) -> None:
+        """Call it before the optimizer changes the weights, when the gradients are complete."""
+        rates = [group["lr"] for group in self._optimizer.param_groups]
+        pairs = _readable_pairs(self._optimizer)
+        if not pairs or not all(map(_is_on_host, rates)):
+            self.forget()
+            return
+        self._compare_rates([float(rate) for rate in rates])
+
+        weights, gradients = _sample(pairs)
+        before, self._weights = self._weights, weights
+        if before is None or (before.shape, before.device) != (weights.shape, weights.device):
+            return
+        self._slope = torch.sum(gradients * (weights - before))
+
+        # A GradScaler lets a fused optimizer step after an overflow, and tells it so in this way.
+        overflows = getattr(self._optimizer, "found_inf", None)
+        if isinstance(overflows, Tensor):
+            self._slope = self._slope.masked_fill(overflows.to(weights.device).sum() > 0, math.nan)
+
+    def forget(self) -> None:
+        """Call it in place of :meth:`measure`, so that no slope spans several steps."""
+        self._weights = None
+
+    def take(self) -> abi.Slope:
+        """Returns the measurement of this step. From a GPU, the value is that of the one before."""
+        slope = abi.Slope(True, self.has_schedule_risen, self._take_value())
+        self.has_schedule_risen = False
+        return slope
+
+    def _compare_rates(self, rates: list[float]) -> None:
+        is_new_group = len(rates) > len(self._rates)
+        if is_new_group or any(new > old for new, old in zip(rates, self._rates)):
+            self.has_schedule_risen = True
+        self._rates = rates
+
+    def _take_value(self) -> float:
+        slope, self._slope = self._slope, None
+        if slope is not None and not slope.is_cuda:
+            return float(slope)
+
+        # Reading this step's value would wait for the GPU, so it is only sent on its way.
+        value = math.nan
+        if self._in_flight is not None:
+            arrived, event = self._in_flight
+            event.synchronize()
+            value = float(arrived)
+        self._in_flight = None if slope is None else _send_to_host(slope)
+        return value
+
+
+def _readable_pairs(optimizer: Optimizer) -> list[tuple[Tensor, Tensor | None]]:
+    """Returns this rank's part of the trained parameters on one device, with their gradients."""
+    pairs: list[tuple[Tensor, Tensor | None]] = []
+    for group in optimizer.param_groups:
+        for parameter in group["params"]:
+            weights = local_tensor(parameter)
+            is_trained = parameter.requires_grad and parameter.is_floating_point()
+            if not (is_trained and has_plain_memory(weights)):
+                continue
+            if not pairs or weights.device == pairs[0][0].device:
+                pairs.append((weights, _gradient_of(parameter, weights)))
+    return pairs
+
+
+def _gradient_of(parameter: Tensor, weights: Tensor) -> Tensor | None:
+    """Returns the gradient if there is one, and it is laid out in memory as the weights are."""
+    if parameter.grad is None:
+        return None
+    gradient = local_tensor(parameter.grad)
+    is_alike = has_plain_memory(gradient) and gradient.stride() == weights.stride()
+    return gradient if is_alike else None
+
+
+def _sample(pairs: list[tuple[Tensor, Tensor | None]]) -> tuple[Tensor, Tensor]:
+    """Returns evenly spaced weights and their gradients, as two vectors in float32."""
+    # An odd stride does not stay in a few columns of a matrix whose width is a power of two.
+    stride = sum(weights.numel() for weights, _ in pairs) // SAMPLE_SIZE | 1
+    all_weights = []
+    all_gradients = []
+    for weights, gradient in pairs:
+        # Unlike flatten(), as_strided() does not copy a tensor in the channels-last format.
+        count = math.ceil(weights.numel() / stride)
+        all_weights.append(weights.as_strided((count,), (stride,)))
+        if gradient is None:
+            all_gradients.append(weights.new_zeros(count))
+        else:
+            all_gradients.append(gradient.as_strided((count,), (stride,)))
+    return torch.cat(all_weights).float(), torch.cat(all_gradients).float()
+
+
+def _is_on_host(rate: object) -> bool:
+    """Returns whether a learning rate can be read without waiting for a device."""
+    return not isinstance(rate, Tensor) or rate.device.type == "cpu"
+
+
+def _send_to_host(value: Tensor) -> tuple[Tensor, torch.cuda.Event]:
+    target = torch.empty((), dtype=value.dtype, device="cpu", pin_memory=True)
+    target.copy_(value, non_blocking=True)
+    event = torch.cuda.Event()
+    event.record(torch.cuda.current_stream(value.device))
+    return target, event

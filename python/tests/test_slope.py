@@ -1,0 +1,216 @@
+"""The learning rate that follows the slope of the loss, and the weights of workers' own data."""
+
+import math
+import statistics
+import unittest
+
+import markers
+import torch
+from devices import DEVICE, GPU
+from teams import TIMEOUT, InFolder
+from torch import nn
+from torch.utils.data import DataLoader
+
+import dpwa
+from dpwa._native import abi
+from dpwa.schedules._factor import StepRates
+from dpwa.schedules._slope import SAMPLE_SIZE, SlopeProbe
+
+
+def slope_after(optimizer, move):
+    """Returns the slope of a step that follows a change of the weights."""
+    probe = SlopeProbe(optimizer)
+    probe.measure()
+    with torch.no_grad():
+        move()
+    probe.measure()
+    return probe.take().value
+
+
+def with_gradient(values, gradient=1.0):
+    parameter = nn.Parameter(values)
+    parameter.grad = torch.full_like(parameter, gradient)
+    return parameter
+
+
+class Probe(unittest.TestCase):
+    def test_the_slope_is_the_gradient_times_the_displacement_in_any_dtype(self):
+        for dtype in torch.float32, torch.bfloat16, torch.float64:
+            first = with_gradient(torch.zeros(3, dtype=dtype), 2)
+            second = with_gradient(torch.zeros(2, 2), -1)
+            optimizer = torch.optim.Adam([{"params": [first]}, {"params": [second]}])
+            slope = slope_after(optimizer, lambda a=first, b=second: (a.sub_(1), b.add_(0.5)))
+            self.assertEqual(-8, slope)
+
+    def test_a_large_model_is_sampled_and_each_weight_meets_its_own_gradient(self):
+        weight = nn.Parameter(torch.zeros(128, 128, 8, 8).to(memory_format=torch.channels_last))
+        weight.grad = torch.randn_like(weight).sign()
+        slope = slope_after(torch.optim.Adam([weight]), lambda: weight.sub_(weight.grad))
+        self.assertEqual(-math.ceil(weight.numel() / 17), slope)
+        self.assertLessEqual(-slope, SAMPLE_SIZE)
+
+    def test_frozen_weights_and_missing_or_sparse_gradients_add_nothing(self):
+        weights = [with_gradient(torch.zeros(2)) for _ in range(4)]
+        weights[1].requires_grad = False
+        weights[2].grad = None
+        weights[3].grad = weights[3].grad.to_sparse()
+        slope = slope_after(torch.optim.Adam(weights), lambda: [one.sub_(1) for one in weights])
+        self.assertEqual(-2, slope)
+
+    def test_there_is_no_slope_after_an_overflow_or_across_a_change_of_the_model(self):
+        weight = with_gradient(torch.zeros(2))
+        optimizer = torch.optim.Adam([weight])
+        group = {"params": [with_gradient(torch.zeros(1))]}
+        self.assertTrue(
+            math.isnan(slope_after(optimizer, lambda: optimizer.add_param_group(group)))
+        )
+
+        optimizer.found_inf = torch.ones(())  # as a GradScaler sets it for a fused optimizer
+        self.assertTrue(math.isnan(slope_after(optimizer, lambda: weight.sub_(1))))
+
+    @markers.gpu_gate
+    @unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
+    def test_the_slope_comes_from_a_gpu_a_step_late_so_that_the_host_does_not_wait(self):
+        weight = with_gradient(torch.zeros(2, device=DEVICE))
+        probe = SlopeProbe(torch.optim.Adam([weight]))
+        slopes = []
+        for step in range(4):
+            torch.cuda.synchronize()
+            waits = GPU.counters()["waits"]
+            GPU.work(0.05)
+            weight.data.sub_(step)
+            probe.measure()
+            slopes.append(probe.take().value)
+            self.assertEqual(waits, GPU.counters()["waits"])
+        self.assertEqual("[nan, nan, -2.0, -4.0]", str(slopes))
+        GPU.assert_no_races()
+
+
+class Steps(unittest.TestCase):
+    def test_a_rise_of_any_group_drops_the_boost_in_that_very_step(self):
+        for has_closure in False, True:
+            weights = [with_gradient(torch.zeros(1)) for _ in range(2)]
+            optimizer = torch.optim.AdamW([{"params": [one]} for one in weights], 1, weight_decay=1)
+            rates = StepRates([optimizer], is_scaled=True, measures_slope=True)
+            group = optimizer.param_groups[0]
+            seen = []
+            for second_rate in 1, 0.5, 0.6, 0.6:
+                rates.scale(abi.Scale(learning_rate=6, weight_decay=0.1, boost=3, needs_slope=1))
+                optimizer.param_groups[1]["lr"] = second_rate
+                weights[0].data.zero_()
+                optimizer.step(*[lambda: None] * has_closure)
+                seen.append((round(-weights[0].item()), rates.take_slope().has_schedule_risen))
+            self.assertEqual([(6, False), (2, True), (6, False)], seen[1:])
+            self.assertEqual((1, 1), (group["lr"], group["weight_decay"]))
+
+    def test_the_gradient_of_a_closure_is_read_when_that_has_run(self):
+        weight = nn.Parameter(torch.zeros(1))
+        optimizer = torch.optim.Adam([weight], 1)
+        rates = StepRates([optimizer], is_scaled=True, measures_slope=True)
+        rates.scale(abi.Scale(learning_rate=1, weight_decay=1, boost=1, needs_slope=1))
+        for gradient in 1.0, -5.0:
+            optimizer.step(lambda value=gradient: setattr(weight, "grad", torch.tensor([value])))
+        self.assertAlmostEqual(5, rates.take_slope().value, places=4)
+
+    def test_several_optimizers_are_not_measured(self):
+        optimizers = [torch.optim.Adam([nn.Parameter(torch.zeros(1))]) for _ in range(2)]
+        rates = StepRates(optimizers, is_scaled=True, measures_slope=True)
+        self.assertFalse(rates.take_slope().is_measured)
+
+
+def regress(rate, method, steps, config=None):
+    """Returns the final loss of a noisy regression, and the median factor after the ramp."""
+    factors = []
+
+    def loss_of(net, samples, noise):
+        inputs = torch.randn(samples, 64)
+        return (net(inputs) - inputs[:, :16] + noise * torch.randn(samples, 16)).square().mean()
+
+    def create_worker(worker):
+        net = nn.Linear(64, 16)
+        optimizer = torch.optim.AdamW(net.parameters())
+        worker.scale_lr(optimizer)
+
+        def step():
+            optimizer.param_groups[0]["lr"] = rate * (1 - worker.progress)
+            optimizer.zero_grad()
+            loss_of(net, 32, noise=0.3).backward()
+            optimizer.step()
+            if worker.progress > 0.2:
+                factors.append(worker.lr_factor)
+
+        return net, step
+
+    curves = dpwa.simulate(
+        create_worker,
+        method,
+        duration=steps,
+        step_time=1,
+        points=1,
+        evaluate=lambda net: loss_of(net, 4096, noise=0),
+        config=config,
+    )
+    return curves[method].merged.evaluation, statistics.median(factors)
+
+
+class Learning(unittest.TestCase):
+    def test_a_cautious_rate_learns_as_much_on_four_workers_as_in_one_process(self):
+        alone, _ = regress(1e-3, "alone", steps=400)
+        with_formula, _ = regress(1e-3, "sparse", steps=100, config="lr_factor: 2")
+        with_slope, factor = regress(1e-3, "sparse", steps=100)
+        self.assertLess(with_slope, alone)
+        self.assertGreater(with_formula, alone)
+        self.assertGreater(factor, 4)
+
+    def test_a_high_rate_keeps_the_formula(self):
+        _, factor = regress(0.05, "sparse", steps=100)
+        self.assertEqual(2, factor)
+
+    def test_a_small_site_counts_by_its_samples_in_the_simulator(self):
+        def create_worker(worker):
+            size, target = [(1900, 0), (100, 1)][worker.rank]
+            net = nn.ParameterList([torch.full((64,), 0.25)])
+            optimizer = torch.optim.SGD(net.parameters(), 0.02)
+            worker.scale_lr(optimizer, own_data_size=size)
+
+            def step():
+                net[0].grad = net[0].detach() - target
+                optimizer.step()
+
+            return net, step
+
+        curves = dpwa.simulate(create_worker, "ad-psgd", workers=2, duration=400, step_time=1)
+        self.assertAlmostEqual(0.05, curves["ad-psgd"].model[0].mean().item(), delta=0.02)
+
+
+def descend(me, options):
+    """Trains in lockstep on a loss that always falls. Returns the factors, and the summary."""
+    net = nn.ParameterList([torch.zeros(64)])
+    optimizer = options.pop("optimizer")(net.parameters(), 1e-3)
+    loader = dpwa.join(net, optimizer, DataLoader(range(options.pop("size"))), **options)
+    factors = []
+    optimizer.register_step_pre_hook(lambda *_: factors.append(optimizer.param_groups[0]["lr"]))
+    me.barrier.wait(TIMEOUT)
+    for _ in loader:
+        net[0].grad = torch.ones(64)
+        optimizer.step()
+        if len(factors) <= 60:
+            me.barrier.wait(TIMEOUT)
+    summary = loader.finish().summary
+    return [round(1000 * factor, 3) for factor in factors], str(summary)
+
+
+class Workers(InFolder):
+    method = "sparse"
+
+    def test_a_loop_raises_the_factor_to_its_limit_and_the_summary_says_so(self):
+        options = dict(optimizer=torch.optim.Adam, size=200, epochs=1)
+        for factors, summary in self.team(2).run(descend, options, options):
+            self.assertEqual(2.5, max(factors))
+            self.assertRegex(summary, r"learning rate × 2\.\d on average")
+
+    def test_own_data_are_weighted_also_if_the_length_is_in_steps(self):
+        options = dict(optimizer=torch.optim.SGD, steps=80, divide_data=False)
+        sites = dict(options, size=9900), dict(options, size=100)
+        (large, _), (small, _) = self.team(2).run(descend, *sites)
+        self.assertGreater(large[59], 10 * small[59])
