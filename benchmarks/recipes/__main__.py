@@ -10,13 +10,18 @@ Nobody has adapted the recipes to N workers.
     tuned      five kinds of model without accumulation, at their best rates; three seeds, and one
                for MiniLM
     cautious   the same at low rates, also with --lr-factor; one seed
+    slope      the recipes without accumulation that use Adam, with the formula alone and with the
+               factor that follows the slope; three seeds
+    sgd        the CNN with accumulation, also with the lower factor that Dpwa does not use
+    sites      LoRA on sites with non-IID data, beside pooled training and FedAvg; three seeds
+    speeds     sites with IID data and unequal speeds; three seeds
     links      three recipes with both methods from T = 0 to 512, beside one machine
 
 --plot draws the tables "usual" and "links", if they are chosen, into docs/images.
 
 DATA is described in ../README.md. The workers are simulated with Dpwa's engine. "DDP" trains on the
-same samples with the same learning rate. Only the trainings that results.csv lacks are run. After a
-change to the engine, delete the lines with ",Dpwa,", which take about two CPU-hours.
+same samples with the same learning rate. Only the trainings that the CSV files lack are run. After a
+change to the engine, delete the lines with ",Dpwa,", which take about four CPU-hours.
 """
 
 from __future__ import annotations
@@ -30,6 +35,8 @@ from pathlib import Path
 import catalog
 import links
 import plot
+import sites
+import slope
 import torch
 from results import results_of
 from training import ALONE, DDP, DPWA, Recipe
@@ -105,7 +112,17 @@ def cautious(data: Path) -> Iterator[Row]:
         yield recipe.task, *cells, cell(raised, data)
 
 
-TABLES = {table.__name__: table for table in (usual, variants, teams, tuned, cautious)}
+def sgd(data: Path) -> Iterator[Row]:
+    yield "Rate", "One process", "Factor 1", "Factor √N/d = 0.5"
+    for rate in 0.02, 0.003:
+        whole = catalog.TUNED["CNN"].but(rate=rate)
+        divided = whole.but(task="CNN with batches of 4", accumulation=4, link=32).under(DPWA)
+        columns = whole.under(ALONE), divided.but(lr_factor=1), divided.but(lr_factor=0.5)
+        yield rate, *(cell(recipe, data, seeds=3) for recipe in columns)
+
+
+TABLES = {table.__name__: table for table in (usual, variants, teams, tuned, cautious, sgd)}
+TABLES.update(slope=slope.table, sites=sites.table, speeds=sites.speeds_table)
 TABLES["links"] = links.table
 
 

@@ -35,7 +35,7 @@ CAUTIOUS = [
     Recipe("diffusion", 1e-4, 3200, warmup=0.05, workers=4),
 ]
 
-# The factor that Dpwa's log suggests for them.
+# The factor that Dpwa's log suggests for them if it cannot follow the slope.
 CAUTIOUS_FACTOR = 4
 
 # Their best rates for one process with the first seed, on a grid with the factor 2. For MiniLM, no

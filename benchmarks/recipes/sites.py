@@ -156,14 +156,14 @@ def cell(recipe: SiteRecipe, data: Path) -> str:
     return f"{100 * accuracy:.1f} %"
 
 
-def sites(data: Path) -> Iterator[tuple[str, ...]]:
+def table(data: Path) -> Iterator[tuple[str, ...]]:
     rules = POOLED, BEST_SITE, FEDAVG, UNWEIGHTED, DPWA
     yield "Sites", *rules
     for name in "equal", "sizes 8:4:2:1", "the largest at half speed":
         yield name, *(cell(LORA.but(sites=name, rule=rule), data) for rule in rules)
 
 
-def speeds(data: Path) -> Iterator[tuple[str, ...]]:
+def speeds_table(data: Path) -> Iterator[tuple[str, ...]]:
     name = "IID at speeds of 4:1"
     yield name, UNWEIGHTED, DPWA
     for task in "CNN", "Llama":

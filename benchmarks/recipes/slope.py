@@ -48,7 +48,7 @@ def cell(results: list[Result]) -> str:
     return f"{mean:.1f} ± {error:.1f} %" if is_classifier else f"{mean:.3f} ± {error:.3f}"
 
 
-def slope(data: Path) -> Iterator[tuple[str, ...]]:
+def table(data: Path) -> Iterator[tuple[str, ...]]:
     yield "Model", "Rate", "One process", "Formula alone", "With the slope"
     for name, recipe in recipes():
         columns = recipe.under(ALONE), with_formula(recipe).under(DPWA), recipe.under(DPWA)

@@ -68,6 +68,13 @@ class Probe(unittest.TestCase):
         optimizer.found_inf = torch.ones(())  # as a GradScaler sets it for a fused optimizer
         self.assertTrue(math.isnan(slope_after(optimizer, lambda: weight.sub_(1))))
 
+    def test_a_tensor_that_cannot_be_read_ends_the_measurement_and_not_the_training(self):
+        optimizer = torch.optim.Adam([nn.Parameter(torch.zeros(1).expand(8))])
+        probe = SlopeProbe(optimizer)
+        with self.assertLogs("dpwa", "WARNING"):
+            probe.measure()
+        self.assertFalse(probe.take().is_measured)
+
     @markers.gpu_gate
     @unittest.skipUnless(GPU, "needs DPWA_TEST_DEVICE=simulated")
     def test_the_slope_comes_from_a_gpu_a_step_late_so_that_the_host_does_not_wait(self):
@@ -111,6 +118,16 @@ class Steps(unittest.TestCase):
         for gradient in 1.0, -5.0:
             optimizer.step(lambda value=gradient: setattr(weight, "grad", torch.tensor([value])))
         self.assertAlmostEqual(5, rates.take_slope().value, places=4)
+
+    @markers.slow
+    def test_a_compiled_step_with_a_closure_keeps_the_rate_of_the_script(self):
+        optimizer = torch.optim.Adam([with_gradient(torch.zeros(1))], torch.tensor(0.5))
+        rates = StepRates([optimizer], is_scaled=True, measures_slope=True)
+        rates.scale(abi.Scale(learning_rate=2, weight_decay=1, boost=1, needs_slope=1))
+        step = torch.compile(optimizer.step, backend="eager")
+        for _ in range(3):
+            step(lambda: None)
+        self.assertEqual(0.5, optimizer.param_groups[0]["lr"])
 
     def test_several_optimizers_are_not_measured(self):
         optimizers = [torch.optim.Adam([nn.Parameter(torch.zeros(1))]) for _ in range(2)]

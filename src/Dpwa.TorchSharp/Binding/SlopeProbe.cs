@@ -81,7 +81,8 @@ internal sealed class SlopeProbe(OptimizerHelper optimizer) : IDisposable
             gradients.Add(GradientOf(parameter) is { } gradient ? Strided(gradient, stride) : zeros_like(sample));
         }
 
-        return (cat(weights).to_type(ScalarType.Float32), cat(gradients).to_type(ScalarType.Float32));
+        // TorchSharp's cat returns a single tensor without copying it.
+        return (cat(weights).to_type(ScalarType.Float32, copy: true), cat(gradients).to_type(ScalarType.Float32));
     }
 
     /// <summary>Unlike <c>flatten</c>, this does not copy a tensor in the channels-last format.</summary>

@@ -99,7 +99,7 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaHistory history, Da
     {
         // Per-worker data sets are tracked by rank, so without a rank, samples can only be counted.
         if (request.Data == DataKind.Own && HasNoRank)
-            request = request with { Data = DataKind.Counted };
+            request = request with { Data = DataKind.Counted, OwnDataSize = request.OwnSamples };
         Request = request;
         return request;
     }

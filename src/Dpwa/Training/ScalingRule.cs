@@ -50,7 +50,7 @@ internal readonly record struct ScalingRule(OptimizerKind Kind, ScalingMode Mode
     /// With a divided accumulation, no steps are missing, and a boost has done harm. With SGD, it has lost as much at a tuned rate as it
     /// has gained at a cautious one.
     /// </remarks>
-    public bool FollowsSlope => HasSlope && IsSparse && Workers > 1 && Split <= 1 && Kind != OptimizerKind.Sgd;
+    public bool FollowsSlope => HasSlope && IsSparse && Workers > 1 && Split == 1 && Kind != OptimizerKind.Sgd;
 
     /// <summary>N/d, the steps of the recipe that pass while each worker takes one.</summary>
     public double RecipeSteps => Workers / Split;

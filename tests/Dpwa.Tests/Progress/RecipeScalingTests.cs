@@ -188,6 +188,10 @@ public sealed class RecipeScalingTests
     }
 
     [Fact]
+    public void An_island_that_takes_a_larger_batch_than_the_recipe_keeps_the_formula() =>
+        Assert.False(new ScalingRule(OptimizerKind.Adam, ScalingMode.Full, true, Workers: 2, Split: 0.1) { HasSlope = true }.FollowsSlope);
+
+    [Fact]
     public void Noise_hardly_raises_the_factor()
     {
         var boost = new SlopeBoost();

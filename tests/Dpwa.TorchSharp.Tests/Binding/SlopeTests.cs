@@ -10,14 +10,14 @@ namespace Dpwa.TorchSharp.Tests.Binding;
 public sealed class SlopeTests
 {
     [Theory]
-    [InlineData(1000, 1000)]
-    [InlineData(1 << 20, 61_681)]
-    public void The_slope_is_the_gradient_times_the_displacement_on_a_bounded_sample(int weights, int sampled)
+    [InlineData(1000, 1000, false)]
+    [InlineData(1 << 20, 61_681, true)]
+    public void The_slope_is_the_gradient_times_the_displacement_on_a_bounded_sample(int weights, int sampled, bool hasUnused)
     {
         using DisposeScope scope = NewDisposeScope();
         Parameter trained = nn.Parameter(zeros(weights));
         Parameter unused = nn.Parameter(zeros(3));
-        using var probe = new SlopeProbe(optim.Adam([trained, unused]));
+        using var probe = new SlopeProbe(optim.Adam(hasUnused ? [trained, unused] : [trained]));
         (2 * trained).sum().backward();
 
         probe.Measure();

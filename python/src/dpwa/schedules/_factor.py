@@ -71,6 +71,9 @@ class StepRates:
         #: each buffer with running statistics, and its value when the model was frozen
         self._statistics: list[tuple[torch.Tensor, torch.Tensor]] = []
 
+        # torch.compile(optimizer.step) traces a closure, and would lose these methods' effects.
+        methods = self._restore, self._measure_slope, self._apply
+        self._uncompiled = [torch.compiler.disable(method) for method in methods]
         self._hooks = [
             StepHooks(optimizer, self._before_step, self._after_step) for optimizer in optimizers
         ]
@@ -155,16 +158,17 @@ class StepRates:
         self, closure: Callable[[], object], optimizer: Optimizer
     ) -> Callable[[], object]:
         """Wraps a closure. Lightning's is the whole training step, which may use the settings."""
+        restore, measure_slope, apply = self._uncompiled
 
         @functools.wraps(closure, updated=())
         def wrapper() -> object:
-            self._restore()
+            restore()
             try:
                 loss = closure()
-                self._measure_slope()
+                measure_slope()
                 return loss
             finally:
-                self._apply(optimizer)
+                apply(optimizer)
 
         return wrapper
 

@@ -13,6 +13,7 @@ from torch.optim import Optimizer
 
 from .._frameworks.torch_internals import local_tensor
 from .._native import abi
+from .._native.log import LOGGER
 from ..adapters._shards import has_plain_memory
 
 # The sample has about this many weights at most. Only the sign of the result counts, and the noise
@@ -32,23 +33,46 @@ class SlopeProbe:
     def __init__(self, optimizer: Optimizer) -> None:
         self.has_schedule_risen = False
         self._optimizer = optimizer
+        self._is_readable = True  #: the engine stops asking when it learns that this is False
         self._rates: list[float] = []
         self._weights: Tensor | None = None
         self._slope: Tensor | None = None
         #: a slope on its way from a GPU, and the event of its arrival
         self._in_flight: tuple[Tensor, torch.cuda.Event] | None = None
 
-    @torch.no_grad()
     def measure(self) -> None:
         """Call it before the optimizer changes the weights, when the gradients are complete."""
-        rates = [group["lr"] for group in self._optimizer.param_groups]
-        pairs = _readable_pairs(self._optimizer)
-        if not pairs or not all(map(_is_on_host, rates)):
-            self.forget()
-            return
-        self._compare_rates([float(rate) for rate in rates])
+        try:
+            self._compare_rates()
+            self._multiply()
+        except Exception as error:  # Tensors can be of any kind, and none may end the training.
+            self._is_readable = False
+            LOGGER.warning(
+                "Dpwa cannot measure the slope of the loss, so it will not raise a learning rate "
+                "that is too low. If yours is, pass --lr-factor. The reason is: %s",
+                error,
+            )
 
-        weights, gradients = _sample(pairs)
+    def forget(self) -> None:
+        """Call it in place of :meth:`measure`, so that no slope spans several steps."""
+        self._weights = None
+
+    def take(self) -> abi.Slope:
+        """Returns the measurement of this step. From a GPU, the value is that of the one before."""
+        slope = abi.Slope(self._is_readable, self.has_schedule_risen, self._take_value())
+        self.has_schedule_risen = False
+        return slope
+
+    def _compare_rates(self) -> None:
+        rates = [_read_rate(group["lr"]) for group in self._optimizer.param_groups]
+        is_new_group = len(rates) > len(self._rates)
+        if is_new_group or any(new > old for new, old in zip(rates, self._rates)):
+            self.has_schedule_risen = True
+        self._rates = rates
+
+    @torch.no_grad()
+    def _multiply(self) -> None:
+        weights, gradients = _sample(_readable_pairs(self._optimizer))
         before, self._weights = self._weights, weights
         if before is None or (before.shape, before.device) != (weights.shape, weights.device):
             return
@@ -58,22 +82,6 @@ class SlopeProbe:
         overflows = getattr(self._optimizer, "found_inf", None)
         if isinstance(overflows, Tensor):
             self._slope = self._slope.masked_fill(overflows.to(weights.device).sum() > 0, math.nan)
-
-    def forget(self) -> None:
-        """Call it in place of :meth:`measure`, so that no slope spans several steps."""
-        self._weights = None
-
-    def take(self) -> abi.Slope:
-        """Returns the measurement of this step. From a GPU, the value is that of the one before."""
-        slope = abi.Slope(True, self.has_schedule_risen, self._take_value())
-        self.has_schedule_risen = False
-        return slope
-
-    def _compare_rates(self, rates: list[float]) -> None:
-        is_new_group = len(rates) > len(self._rates)
-        if is_new_group or any(new > old for new, old in zip(rates, self._rates)):
-            self.has_schedule_risen = True
-        self._rates = rates
 
     def _take_value(self) -> float:
         slope, self._slope = self._slope, None
@@ -101,6 +109,8 @@ def _readable_pairs(optimizer: Optimizer) -> list[tuple[Tensor, Tensor | None]]:
                 continue
             if not pairs or weights.device == pairs[0][0].device:
                 pairs.append((weights, _gradient_of(parameter, weights)))
+    if not pairs:
+        raise TypeError("the optimizer has no ordinary tensors")
     return pairs
 
 
@@ -109,7 +119,9 @@ def _gradient_of(parameter: Tensor, weights: Tensor) -> Tensor | None:
     if parameter.grad is None:
         return None
     gradient = local_tensor(parameter.grad)
-    is_alike = has_plain_memory(gradient) and gradient.stride() == weights.stride()
+    if not has_plain_memory(gradient):
+        return None
+    is_alike = (gradient.shape, gradient.stride()) == (weights.shape, weights.stride())
     return gradient if is_alike else None
 
 
@@ -130,9 +142,10 @@ def _sample(pairs: list[tuple[Tensor, Tensor | None]]) -> tuple[Tensor, Tensor]:
     return torch.cat(all_weights).float(), torch.cat(all_gradients).float()
 
 
-def _is_on_host(rate: object) -> bool:
-    """Returns whether a learning rate can be read without waiting for a device."""
-    return not isinstance(rate, Tensor) or rate.device.type == "cpu"
+def _read_rate(rate: float | Tensor | None) -> float:
+    if isinstance(rate, Tensor) and rate.device.type != "cpu":
+        raise TypeError("reading a learning rate from the GPU would delay each step")
+    return float(rate or 0)
 
 
 def _send_to_host(value: Tensor) -> tuple[Tensor, torch.cuda.Event]:
