@@ -1,5 +1,6 @@
 """The learning rate that follows the slope of the loss, and the weights of workers' own data."""
 
+import itertools
 import math
 import statistics
 import unittest
@@ -18,12 +19,13 @@ from dpwa.schedules._slope import SAMPLE_SIZE, SlopeProbe
 
 
 def slope_after(optimizer, move):
-    """Returns the slope of a step that follows a change of the weights."""
+    """Returns the slope of the step that tests a change of the weights."""
     probe = SlopeProbe(optimizer)
     probe.measure()
     with torch.no_grad():
         move()
-    probe.measure()
+    for _ in range(abi.SLOPE_LAG + 1):
+        probe.measure()
     return probe.take().value
 
 
@@ -81,15 +83,15 @@ class Probe(unittest.TestCase):
         weight = with_gradient(torch.zeros(2, device=DEVICE))
         probe = SlopeProbe(torch.optim.Adam([weight]))
         slopes = []
-        for step in range(4):
+        for step in range(abi.SLOPE_LAG + 4):
             torch.cuda.synchronize()
             waits = GPU.counters()["waits"]
-            GPU.work(0.05)
+            GPU.work(0.02)
             weight.data.sub_(step)
             probe.measure()
             slopes.append(probe.take().value)
             self.assertEqual(waits, GPU.counters()["waits"])
-        self.assertEqual("[nan, nan, -2.0, -4.0]", str(slopes))
+        self.assertEqual("[nan, nan, -2.0, -4.0]", str(slopes[-4:]))
         GPU.assert_no_races()
 
 
@@ -115,7 +117,7 @@ class Steps(unittest.TestCase):
         optimizer = torch.optim.Adam([weight], 1)
         rates = StepRates([optimizer], is_scaled=True, measures_slope=True)
         rates.scale(abi.Scale(learning_rate=1, weight_decay=1, boost=1, needs_slope=1))
-        for gradient in 1.0, -5.0:
+        for gradient in [1.0] * (abi.SLOPE_LAG + 1) + [-5.0]:
             optimizer.step(lambda value=gradient: setattr(weight, "grad", torch.tensor([value])))
         self.assertAlmostEqual(5, rates.take_slope().value, places=4)
 
@@ -135,23 +137,28 @@ class Steps(unittest.TestCase):
         self.assertFalse(rates.take_slope().is_measured)
 
 
-def regress(rate, method, steps, config=None):
+def regress(rate, method, steps, config=None, repeats=1):
     """Returns the final loss of a noisy regression, and the median factor after the ramp."""
     factors = []
 
-    def loss_of(net, samples, noise):
+    def draw(samples, noise):
         inputs = torch.randn(samples, 64)
-        return (net(inputs) - inputs[:, :16] + noise * torch.randn(samples, 16)).square().mean()
+        return inputs, inputs[:, :16] + noise * torch.randn(samples, 16)
+
+    def loss_of(net, inputs, targets):
+        return (net(inputs) - targets).square().mean()
 
     def create_worker(worker):
         net = nn.Linear(64, 16)
         optimizer = torch.optim.AdamW(net.parameters())
         worker.scale_lr(optimizer)
 
+        batches = (batch for _ in itertools.count() for batch in repeats * [draw(32, noise=0.3)])
+
         def step():
             optimizer.param_groups[0]["lr"] = rate * (1 - worker.progress)
             optimizer.zero_grad()
-            loss_of(net, 32, noise=0.3).backward()
+            loss_of(net, *next(batches)).backward()
             optimizer.step()
             if worker.progress > 0.2:
                 factors.append(worker.lr_factor)
@@ -164,7 +171,7 @@ def regress(rate, method, steps, config=None):
         duration=steps,
         step_time=1,
         points=1,
-        evaluate=lambda net: loss_of(net, 4096, noise=0),
+        evaluate=lambda net: loss_of(net, *draw(4096, noise=0)),
         config=config,
     )
     return curves[method].merged.evaluation, statistics.median(factors)
@@ -179,9 +186,10 @@ class Learning(unittest.TestCase):
         self.assertGreater(with_formula, alone)
         self.assertGreater(factor, 4)
 
-    def test_a_high_rate_keeps_the_formula(self):
-        _, factor = regress(0.05, "sparse", steps=100)
-        self.assertEqual(2, factor)
+    def test_a_high_rate_keeps_the_formula_also_if_batches_are_repeated(self):
+        for repeats in 1, 4:
+            _, factor = regress(0.02, "sparse", steps=200, repeats=repeats)
+            self.assertEqual(2, factor)
 
     def test_a_small_site_counts_by_its_samples_in_the_simulator(self):
         def create_worker(worker):

@@ -247,12 +247,15 @@ typedef struct dpwa_scale {
   uint8_t needs_slope;  /* 0: you need not compute the value of this step's dpwa_slope */
 } dpwa_scale;
 
+/* The steps between a gradient and the displacement that it tests, because consecutive batches may share samples. */
+#define DPWA_SLOPE_LAG 8
+
 /* What you have measured in an optimizer step, from which the library raises a learning rate that is clearly too low. */
 typedef struct dpwa_slope {
   int32_t is_measured;        /* 1 in all steps if you have one optimizer whose gradients you can read, and no own data */
   int32_t has_schedule_risen; /* 1: your own learning rate was higher than in the step before */
-  double value;               /* the gradient times the change of the weights since the start of the optimizer's step before, on a
-                                 sample of the weights. It may be one step old, and is NaN if it is not known. */
+  double value;               /* g[t] * (w[t - DPWA_SLOPE_LAG] - w[t - DPWA_SLOPE_LAG - 1]) on a sample, where w[t] are the weights
+                                 before the optimizer's step t. It may be one step old, and is NaN if it is not known. */
 } dpwa_slope;
 
 /* The position of the run. The members from steps on are 0 without a plan. The totals of all workers lack only the last

@@ -5,7 +5,7 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Binding;
 
-/// <summary>Measures the <see cref="Slope"/> of each step. It keeps one sample of the weights, and reads no optimizer state.</summary>
+/// <summary>Measures the <see cref="Slope"/> of each step. It keeps a few samples of the weights, and no optimizer state.</summary>
 internal sealed class SlopeProbe(OptimizerHelper optimizer) : IDisposable
 {
     /// <summary>
@@ -14,8 +14,9 @@ internal sealed class SlopeProbe(OptimizerHelper optimizer) : IDisposable
     /// </summary>
     private const long SampleSize = 65_536;
 
+    /// <summary>A sample of the weights before each of the last steps, from the oldest to the latest.</summary>
+    private readonly List<Tensor> _weights = [];
     private double[] _rates = [];
-    private Tensor? _weights;
     private Tensor? _slope;
 
     /// <summary>Whether any group's learning rate has risen since <see cref="Take"/>.</summary>
@@ -35,19 +36,24 @@ internal sealed class SlopeProbe(OptimizerHelper optimizer) : IDisposable
         }
 
         (Tensor weights, Tensor gradients) = Sample(parameters);
-        using Tensor? before = _weights;
-        _weights = weights.DetachFromDisposeScope();
-        if (before is null || before.NumberOfElements != weights.NumberOfElements || !IsOnSameDevice(before, weights))
+        if (_weights is [.., var last] && (last.NumberOfElements != weights.NumberOfElements || !IsOnSameDevice(last, weights)))
+            Forget();
+        _weights.Add(weights.DetachFromDisposeScope());
+        if (_weights.Count < Slope.Lag + 2)
             return;
+
+        Tensor displacement = _weights[1] - _weights[0];
         _slope?.Dispose();
-        _slope = (gradients * (weights - before)).sum().DetachFromDisposeScope();
+        _slope = (gradients * displacement).sum().DetachFromDisposeScope();
+        _weights[0].Dispose();
+        _weights.RemoveAt(0);
     }
 
-    /// <summary>Call it in place of <see cref="Measure"/>, so that no slope spans several steps.</summary>
+    /// <summary>Call it in place of <see cref="Measure"/>, so that no displacement spans several steps.</summary>
     public void Forget()
     {
-        _weights?.Dispose();
-        _weights = null;
+        _weights.ForEach(sample => sample.Dispose());
+        _weights.Clear();
     }
 
     /// <summary>Returns the measurement of this step. Call it after the exchange, which has waited for the device anyway.</summary>

@@ -30,8 +30,8 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
     private const double ProgressUntilSettled = 0.15;
     private static readonly TimeSpan TimeUntilSettled = TimeSpan.FromSeconds(30);
 
-    /// <summary>A slope spans two steps, and may arrive from a GPU one step later.</summary>
-    private const int StepsInSlope = 3;
+    /// <summary>A slope spans two steps besides its lag, and may arrive from a GPU one step later.</summary>
+    private const int StepsInSlope = Slope.Lag + 3;
 
     private readonly SlopeBoost _boost = new();
     private ScalingRule _rule;

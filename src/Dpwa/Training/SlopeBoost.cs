@@ -2,12 +2,18 @@ namespace Dpwa.Training;
 
 /// <summary>What an adapter has measured in a step of the optimizer.</summary>
 /// <param name="Value">
-/// The dot product of the step's gradient and the displacement of the weights since the step before, including the peers' updates. It is
-/// negative if the loss still falls in that direction, and NaN if it is not known.
+/// The dot product of the step's gradient and a displacement of the weights, including the peers' updates: that of one step, which has
+/// ended <see cref="Lag"/> steps ago. It is negative if the loss still falls in that direction, and NaN if it is not known.
 /// </param>
 /// <param name="HasScheduleRisen">Whether the program's own learning rate was higher than in the step before.</param>
 internal readonly record struct Slope(double Value, bool HasScheduleRisen = false)
 {
+    /// <summary>
+    /// Consecutive batches may share samples, as with overlapping windows or a repeated batch. The latest step then looks downhill at any
+    /// learning rate, so an earlier one is tested.
+    /// </summary>
+    public const int Lag = 8;
+
     public static Slope Unknown => new(double.NaN);
 }
 

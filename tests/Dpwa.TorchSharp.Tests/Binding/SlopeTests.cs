@@ -12,7 +12,7 @@ public sealed class SlopeTests
     [Theory]
     [InlineData(1000, 1000, false)]
     [InlineData(1 << 20, 61_681, true)]
-    public void The_slope_is_the_gradient_times_the_displacement_on_a_bounded_sample(int weights, int sampled, bool hasUnused)
+    public void The_slope_is_the_gradient_times_an_earlier_displacement_on_a_bounded_sample(int weights, int sampled, bool hasUnused)
     {
         using DisposeScope scope = NewDisposeScope();
         Parameter trained = nn.Parameter(zeros(weights));
@@ -20,10 +20,14 @@ public sealed class SlopeTests
         using var probe = new SlopeProbe(optim.Adam(hasUnused ? [trained, unused] : [trained]));
         (2 * trained).sum().backward();
 
-        probe.Measure();
-        Assert.Equal(double.NaN, probe.Take().Value);
-        using (no_grad())
-            (_, _) = (trained.sub_(1), unused.sub_(1));
+        for (int step = 0; step <= Slope.Lag; step++)
+        {
+            probe.Measure();
+            Assert.Equal(double.NaN, probe.Take().Value);
+            using (no_grad())
+                (_, _) = (trained.sub_(1 + step), unused.sub_(1));
+        }
+
         probe.Measure();
 
         Assert.Equal(new Slope(-2 * sampled), probe.Take());

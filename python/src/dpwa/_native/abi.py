@@ -19,6 +19,7 @@ Callback = CFUNCTYPE(None, c_void_p)
 
 ABI = 26
 BUFFERS = 16
+SLOPE_LAG = 8
 OK = 0
 PENDING = 1
 CONFIGURATION = 2

@@ -1,10 +1,11 @@
-"""Measures whether the loss still falls in the direction in which the weights have last moved.
+"""Measures whether the loss still falls in the direction in which the weights have recently moved.
 
 The engine turns that into a factor of the learning rate; see ``docs/concepts/recipes.md``.
 """
 
 from __future__ import annotations
 
+import collections
 import math
 
 import torch
@@ -22,9 +23,11 @@ SAMPLE_SIZE = 65_536
 
 
 class SlopeProbe:
-    """Multiplies the gradient of each step with the change of the weights since the step before.
+    """Multiplies the gradient of each step with the displacement of the weights in an earlier one.
 
-    It keeps one sample of the weights, and reads none of the optimizer's state.
+    That step is ``abi.SLOPE_LAG`` before the last, because consecutive batches may share samples,
+    which makes the last step look downhill at any learning rate. The probe keeps a sample of the
+    weights for each step since then, and reads none of the optimizer's state.
 
     Attributes:
         has_schedule_risen: Whether any group's learning rate has risen since :meth:`take`.
@@ -35,7 +38,7 @@ class SlopeProbe:
         self._optimizer = optimizer
         self._is_readable = True  #: the engine stops asking when it learns that this is False
         self._rates: list[float] = []
-        self._weights: Tensor | None = None
+        self._weights: collections.deque[Tensor] = collections.deque(maxlen=abi.SLOPE_LAG + 2)
         self._slope: Tensor | None = None
         #: a slope on its way from a GPU, and the event of its arrival
         self._in_flight: tuple[Tensor, torch.cuda.Event] | None = None
@@ -54,8 +57,8 @@ class SlopeProbe:
             )
 
     def forget(self) -> None:
-        """Call it in place of :meth:`measure`, so that no slope spans several steps."""
-        self._weights = None
+        """Call it in place of :meth:`measure`, so that no displacement spans several steps."""
+        self._weights.clear()
 
     def take(self) -> abi.Slope:
         """Returns the measurement of this step. From a GPU, the value is that of the one before."""
@@ -73,10 +76,14 @@ class SlopeProbe:
     @torch.no_grad()
     def _multiply(self) -> None:
         weights, gradients = _sample(_readable_pairs(self._optimizer))
-        before, self._weights = self._weights, weights
-        if before is None or (before.shape, before.device) != (weights.shape, weights.device):
+        last = self._weights[-1] if self._weights else weights
+        if (last.shape, last.device) != (weights.shape, weights.device):
+            self.forget()
+        self._weights.append(weights)
+        if len(self._weights) != self._weights.maxlen:
             return
-        self._slope = torch.sum(gradients * (weights - before))
+        displacement = self._weights[1] - self._weights[0]
+        self._slope = torch.sum(gradients * displacement)
 
         # A GradScaler lets a fused optimizer step after an overflow, and tells it so in this way.
         overflows = getattr(self._optimizer, "found_inf", None)
