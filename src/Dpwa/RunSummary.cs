@@ -233,7 +233,7 @@ public sealed record RunSummary
         _ => $"The run had already ended, and {SavedBy} had the final model.",
     };
 
-    /// <summary>The mean factor of the learning rate while it has followed the slope; null if it has not.</summary>
+    /// <summary>The mean factor of the learning rate in the saver's steps; null unless it has followed the slope.</summary>
     internal double? MeanLearningRateFactor { get; init; }
 
     /// <summary>Whether each worker has trained for epochs of its own data set.</summary>

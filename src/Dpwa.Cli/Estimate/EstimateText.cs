@@ -45,6 +45,7 @@ internal sealed partial class EstimateText(RunEstimate estimate, Ansi ansi)
     private string DescribeFactor()
     {
         if (_trial.MaxLrFactor is { } max) return $"× {_trial.LrFactor:0.##} to {max:0.##}, by the slope of the loss";
+        if (_trial is { HasOwnData: true, LrFactor: 1, Optimizer: not OptimizerKind.None }) return "weighted by the sizes of the data sets";
         return _trial.LrFactor == 1 ? "unchanged" : $"× {_trial.LrFactor:0.##}";
     }
 

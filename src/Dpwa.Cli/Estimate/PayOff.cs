@@ -45,7 +45,7 @@ internal static class PayOff
 
     private static readonly PayOffRow RaisedRate = new(
         "Its rate is a tenth of the best or less, and follows the slope.",
-        "It is about the same for a fine-tuning, and up to 10 % higher from scratch.",
+        "It is usually within 6 %, but clearly higher if the gradient is mostly noise.",
         Condition: IfCautious);
 
     public static PayOffRow CautiousRate { get; } = new(
@@ -66,6 +66,10 @@ internal static class PayOff
     /// <summary>Returns the rows for a recipe, including all that may apply depending on its rate.</summary>
     public static IEnumerable<PayOffRow> ForRecipe(TrialReport trial)
     {
+        // All rows were measured with shared data.
+        if (trial.HasOwnData)
+            yield break;
+
         // The other rows were measured with enough steps.
         bool followsSlope = trial.MaxLrFactor is not null;
         if (trial.StepsPerWorker < PlanText.FewSteps)

@@ -26,6 +26,8 @@ internal static class Verdict
 
     private static string? DoubtAbout(TrialReport trial, PayOffRow[] recipe)
     {
+        if (trial.HasOwnData)
+            return "each worker has its own data, and this estimate has seen only those of the last one";
         if (trial.StepsPerWorker is null)
             return "the length of the recipe is unknown, and a short one gains little";
         if (recipe.Contains(PayOff.ShortWithSlope))

@@ -3,7 +3,6 @@ using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
-using Dpwa.Progress;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
 using Dpwa.Training;
@@ -109,7 +108,7 @@ internal sealed class StepCoordinator(
 
         string method = methods.Method.Name;
         loop.Text.LogPlan(method);
-        if (loop.Plan.Request?.Data == DataKind.Own && method == GossipMethods.Sparse)
+        if (loop.Plan.Request?.OwnSamples > 0 && method == GossipMethods.Sparse)
             context.Log.SparseWithOwnData();
     }
 }

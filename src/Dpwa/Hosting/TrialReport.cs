@@ -37,6 +37,9 @@ internal sealed record TrialReport
     /// <summary>Whether the program has loaded the checkpoint of a run, which then decides the method and the accumulation.</summary>
     public bool Resumes { get; init; }
 
+    /// <summary>Whether each worker has its own data set, of which the trial has seen only one.</summary>
+    public bool HasOwnData { get; init; }
+
     /// <summary>The batches in a step of a worker; 0 if they are unknown.</summary>
     public int Accumulation { get; init; }
 

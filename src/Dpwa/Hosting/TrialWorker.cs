@@ -3,6 +3,7 @@ using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
+using Dpwa.Progress;
 using Dpwa.Storage;
 using Dpwa.Training;
 using Dpwa.Transport;
@@ -85,6 +86,9 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
         ScalingRule rule = scaling.RuleForAll(split);
         bool isScaled = scaling.FinalFactor is not null;
         (int accumulation, int recipeAccumulation) = plan.Request?.Accumulation ?? default;
+
+        // A ledger measures the workers' own data in fractions of each data set, so only its tally has samples.
+        long samplesInModel = plan.Request?.Data == DataKind.Own ? plan.Ledger.Tally.Samples : plan.Ledger.Samples;
         return new TrialReport
         {
             StepsTaken = _steps.Count,
@@ -96,11 +100,12 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
             BytesPerStep = MethodFactory.EstimateBytesPerStep(method, layout, workers) / options.ExchangeEvery,
             MaxUpload = options.MaxUpload,
             StepsPerWorker = plan.Steps > 0 ? plan.StepsPerWorker(workers) : null,
-            Resumes = plan.Ledger.Samples > loop.Batches.OwnSamples,
+            Resumes = samplesInModel > loop.Batches.OwnSamples,
+            HasOwnData = plan.Request?.OwnSamples > 0,
             Accumulation = accumulation,
             RecipeAccumulation = recipeAccumulation,
             RecipeStepsPerStep = rule.RecipeSteps,
-            Optimizer = rule.Mode == ScalingMode.Manual ? OptimizerKind.None : rule.Kind,
+            Optimizer = rule.Kind,
             LrFactor = isScaled ? scaling.PlannedFactor(split) : 1,
             MaxLrFactor = rule.FollowsSlope ? rule.MaxFactor() : null,
             CautiousLrFactor = isScaled ? rule.FactorForCautiousRate() : null,

@@ -725,7 +725,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         200,
         LogLevel.Debug,
-        "The learning rate is multiplied by {Factor:0.##} while all {Workers} workers train{Ramp}. Your logs show your own rate.")]
+        "The base factor of the learning rate is {Factor:0.##} while all {Workers} workers train{Ramp}. Your logs show your own rate.")]
     public static partial void FactorPlan(this ILogger logger, double factor, int workers, string ramp);
 
     [LoggerMessage(201, LogLevel.Information, "Learning rate × {Factor} while {Workers} of {WorldSize} workers train")]

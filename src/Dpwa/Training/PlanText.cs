@@ -70,10 +70,16 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
             parts.Add($"accumulation {own} instead of {recipe}");
         else if (own > 1)
             parts.Add($"accumulation {own}");
-        parts.Add(scaling.MeanFactor is { } mean
-            ? Invariant($"learning rate × {mean:0.0} on average")
-            : Invariant($"learning rate × {scaling.FinalFactor ?? 1:0.##} at the end"));
+        parts.Add($"learning rate {DescribeUsedFactor()}");
         return string.Join("; ", parts);
+    }
+
+    private string DescribeUsedFactor()
+    {
+        if (scaling.MeanFactor is { } mean)
+            return Invariant($"× {mean:0.0} on average");
+        string last = Invariant($"× {scaling.FinalFactor ?? 1:0.##} at the end");
+        return scaling.WeightsSites ? $"{last} in {context.Name}, for the size of its data set" : last;
     }
 
     private void LogLength()

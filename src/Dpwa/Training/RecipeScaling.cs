@@ -47,7 +47,7 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
     /// <summary>The factor for the summary; null if the program applies none.</summary>
     public double? FinalFactor { get; private set; }
 
-    /// <summary>The mean factor of the steps in which it has followed the slope; null if there were none.</summary>
+    /// <summary>The mean factor of the steps with <see cref="ScalingRule.FollowsSlope"/>, including the ramp; null if there were none.</summary>
     public double? MeanFactor => _followed.Steps > 0 ? _followed.Sum / _followed.Steps : null;
 
     /// <summary>Whether the factor has had a <see cref="ScalingRule.SiteWeight"/>.</summary>
@@ -147,7 +147,7 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
     private void Record(double progress, Trainers trainers)
     {
         WeightsSites |= trainers.RelativeDataSize is not null;
-        if (_rule.FollowsSlope && progress >= ScalingRule.Ramp)
+        if (_rule.FollowsSlope)
             _followed = (_followed.Sum + Factor, _followed.Steps + 1);
         if (progress < NearlyDone || FinalFactor is null)
         {

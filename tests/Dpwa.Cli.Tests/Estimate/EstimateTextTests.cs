@@ -104,12 +104,13 @@ public sealed partial class EstimateTextTests
             Lora with { StepsPerWorker = 150, MaxLrFactor = 5 },
             Lora with { StepsPerWorker = null },
             Lora with { Optimizer = OptimizerKind.Sgd },
+            Lora with { StepsPerWorker = 150, HasOwnData = true },
             Lora with { Method = "ad-psgd" },
         ];
 
         IEnumerable<string> firstWords = trials.Select(trial => Verdict.Of(new RunEstimate(trial)).Split(' ', ',')[0]);
 
-        Assert.Equal(["Yes", "Probably", "Probably", "Maybe", "Maybe", "Maybe", "Unknown"], firstWords);
+        Assert.Equal(["Yes", "Probably", "Probably", "Maybe", "Maybe", "Maybe", "Maybe", "Unknown"], firstWords);
         Assert.All(trials[1..], trial => Assert.DoesNotContain("twice", TextOf(trial)));
     }
 

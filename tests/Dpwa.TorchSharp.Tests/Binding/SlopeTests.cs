@@ -65,6 +65,6 @@ public sealed class SlopeTests
 
         run.Run();
 
-        Assert.All(run.Seen.Ends, end => Assert.Equal(2.5, end.Summary.MeanLearningRateFactor!.Value, tolerance: 0.05));
+        Assert.All(run.Seen.Ends, end => Assert.Equal(2.5, end.Summary.LearningRateFactor!.Value, tolerance: 1e-6));
     }
 }
