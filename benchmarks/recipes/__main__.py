@@ -20,8 +20,8 @@ Nobody has adapted the recipes to N workers.
 --plot draws the tables "usual" and "links", if they are chosen, into docs/images.
 
 DATA is described in ../README.md. The workers are simulated with Dpwa's engine. "DDP" trains on the
-same samples with the same learning rate. Only the trainings that the CSV files lack are run. After a
-change to the engine, delete the lines with ",Dpwa,", which take about four CPU-hours.
+same samples with the same learning rate. Only the trainings that the CSV files lack are run. After
+a change to the engine, delete the lines with ",Dpwa,", which take about four CPU-hours.
 """
 
 from __future__ import annotations

@@ -47,7 +47,7 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
     /// <summary>The factor for the summary; null if the program applies none.</summary>
     public double? FinalFactor { get; private set; }
 
-    /// <summary>The mean factor of the steps with <see cref="ScalingRule.FollowsSlope"/>, including the ramp; null if there were none.</summary>
+    /// <summary>The mean factor, including the ramp; null unless it has followed the slope.</summary>
     public double? MeanFactor => _followed.Steps > 0 ? _followed.Sum / _followed.Steps : null;
 
     /// <summary>Whether the factor has had a <see cref="ScalingRule.SiteWeight"/>.</summary>
