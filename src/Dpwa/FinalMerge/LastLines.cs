@@ -6,7 +6,7 @@ using static System.FormattableString;
 namespace Dpwa.FinalMerge;
 
 /// <summary>Writes the last lines of a run: its time, the gain from the other workers, what was read, and where the model is.</summary>
-/// <remarks>A healthy run has four or five lines, which fit into 80 columns behind the launcher's prefix. Problems add warnings.</remarks>
+/// <remarks>A healthy run has four lines, which fit into 80 columns behind the launcher's prefix. Each problem adds a warning.</remarks>
 internal static class LastLines
 {
     /// <summary>Below this ratio of throughputs, the other workers were hardly worth it, and the user is told why.</summary>
@@ -35,12 +35,11 @@ internal static class LastLines
         if (run.Outcome is RunOutcome.Left or RunOutcome.AlreadyEnded)
             yield break;
 
-        yield return Information(isDone ? $"Done: {Times(run)}" : Times(run));
+        string rate = run.MeanLearningRateFactor is { } factor ? Invariant($"; lr × {factor:0.0} on average") : "";
+        yield return Information((isDone ? "Done: " : "") + Times(run) + rate);
         if (Gain(run) is { } gain)
             yield return Information(gain);
         yield return Information(string.Join("; ", Facts(run)));
-        if (run.MeanLearningRateFactor is { } factor)
-            yield return Information(Invariant($"Learning rate × {factor:0.0} on average, as the slope of the loss allowed"));
         foreach (string warning in Absences(run).Concat(Warnings(run)))
             yield return Warning(warning);
         foreach (MessageLine line in WhereModelIs(run))

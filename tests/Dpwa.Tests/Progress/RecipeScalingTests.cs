@@ -210,9 +210,7 @@ public sealed class RecipeScalingTests
 
         run.AssertFactor(2.5, from: 0.25, to: 0.9);
         Assert.Equal(["1.41 to 2.5"], run.Training.Logged(nameof(LogMessages.FactorChanged)).Select(line => line["Factor"]));
-        Assert.Contains(
-            "Learning rate × 2.2 on average, as the slope of the loss allowed",
-            LastLines.Of(run.Training[0].Merged!.Summary).Select(line => line.Text));
+        Assert.EndsWith("; lr × 2.2 on average", LastLines.Of(run.Training[0].Merged!.Summary).First().Text);
     }
 
     [Theory]
