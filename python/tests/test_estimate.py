@@ -108,6 +108,7 @@ class Frameworks(Estimate):
 
     @needs("transformers")
     def test_the_steps_are_those_of_the_program_if_its_sampler_repeats_batches(self):
+        (self.work / "out").mkdir()  # as the Trainer does before Dpwa is involved
         self.assert_estimate([PROGRAM, "repeats"], stepsPerWorker=250, lrFactor=2, maxLrFactor=5)
 
     @needs("lightning")
