@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using Dpwa.Execution;
+using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Transport.Wire;
 
@@ -308,6 +309,19 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
             endpoint.Owner?.Notified(link);
         else
             link.Abort();
+
+        // Record the goodbye before the link ends. The next request then finds the port closed, and must know why.
+        if (link.Message.Type == MessageType.Goodbye && link.Message.Sender == link.Peer)
+            NoteGoodbye(link);
+    }
+
+    private void NoteGoodbye(Link link)
+    {
+        if (endpoint.Peers.Record(link.Peer) is not { } peer)
+            return;
+        bool isFirst = peer.SaidGoodbye(endpoint.Now, link.Message.Incarnation, endpoint.Peers.NextRandom());
+        if (isFirst)
+            endpoint.Log.PeerLeft(endpoint.NameOf(link.Peer));
     }
 
     /// <summary>Records the sender of a request or a heartbeat as the peer of its connection.</summary>

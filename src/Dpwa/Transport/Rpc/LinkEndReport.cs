@@ -3,7 +3,7 @@ using Dpwa.Peers;
 
 namespace Dpwa.Transport.Rpc;
 
-/// <summary>Records what the end of a connection says about its peer: that it has exited, misbehaved or shut down.</summary>
+/// <summary>Records what the end of a connection says about its peer: that it has exited or misbehaved.</summary>
 internal static class LinkEndReport
 {
     /// <summary>Updates the peer's record, the metrics and the log. <see cref="Connections"/> calls it once for each link.</summary>
@@ -21,8 +21,6 @@ internal static class LinkEndReport
         // A client that hangs up during its handshake is not logged, because a peer that shuts down does that too.
         if (failure.Kind == FailureKind.Closed && link is { Peer: 0, Duplex.Identity: null })
             endpoint.CountRejection(failure.Kind);
-        if (failure.Kind == FailureKind.Leaving)
-            NoteGoodbye(endpoint, link);
     }
 
     private static bool IsMisbehavior(in Failure failure) =>
@@ -54,16 +52,5 @@ internal static class LinkEndReport
     {
         string subject = $"{link.Duplex.Source} {failure.CloseReason} {failure.Kind}";
         endpoint.Log.Sometimes("refused", subject)?.ClientRefused(link.Duplex.Remote, failure.Sentence);
-    }
-
-    private static void NoteGoodbye(RpcEndpoint endpoint, Link link)
-    {
-        if (link.Message.Sender != link.Peer || endpoint.Misdirected(link.Message.Envelope) is not null)
-            return;
-        if (endpoint.Peers.Record(link.Peer) is not { } peer)
-            return;
-        bool isFirst = peer.SaidGoodbye(endpoint.Now, link.Message.Incarnation, endpoint.Peers.NextRandom());
-        if (isFirst)
-            endpoint.Log.PeerLeft(endpoint.NameOf(link.Peer));
     }
 }
