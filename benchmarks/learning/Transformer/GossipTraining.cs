@@ -28,7 +28,8 @@ internal static class GossipTraining
         {
             // A straggler's learning rate follows the common progress, as it does in a run with a plan.
             int time = worker == 0 && recipe.Slowdown > 1 ? simulation.Steps : simulation.StepsOf(worker);
-            learner.Apply(simulation.Scale(worker, OptimizerKind.Adam, (double)time / recipe.Steps, split: 1));
+            double progress = (double)time / recipe.Steps;
+            learner.Apply(simulation.Scale(worker, OptimizerKind.Adam, slope: null, progress, split: 1, ownDataSize: 0));
             return learner.Step(time);
         });
     }
