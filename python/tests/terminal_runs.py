@@ -103,15 +103,19 @@ class Terminal:
     def __init__(self, command, folder, variables):
         self._tmux = ["tmux", "-u", "-L", f"dpwa-{uuid.uuid4().hex}", "-f", "/dev/null"]
         self._exit_code = folder / "exit-code"
+        # All processes of the command inherit this lock, so it is free once the last has exited.
+        self._lock = ["flock", "--timeout", str(TIMEOUT), folder / "running.lock"]
         # Without a first line, tmux would keep each erased progress bar in its history.
         line = shlex.join(map(str, command))
         script = f"echo; {line}; echo $? > code; mv code exit-code; sleep 3600"
         size = ["-x", str(COLUMNS), "-y", "50"]
-        start = [*self._tmux, "new-session", "-d", *size, "bash", "-c", script]
+        start = [*self._tmux, "new-session", "-d", *size, *self._lock, "bash", "-c", script]
         subprocess.run(start, cwd=folder, env=variables, check=True)
 
     def close(self):
+        """Hangs up, and waits, because a run writes to its folder while it shuts down."""
         subprocess.run([*self._tmux, "kill-server"], check=False)
+        subprocess.run([*self._lock, "true"], check=True)
 
     def has_ended(self):
         return self._exit_code.exists()

@@ -8,7 +8,7 @@ import unittest
 import markers
 import torch
 from devices import DEVICE, GPU
-from teams import TIMEOUT, InFolder
+from teams import TIMEOUT, InFolder, needs
 from torch import nn
 from torch.utils.data import DataLoader
 
@@ -95,6 +95,7 @@ class Probe(unittest.TestCase):
         GPU.assert_no_races()
 
 
+@needs()
 class Steps(unittest.TestCase):
     def test_a_rise_of_any_group_drops_the_boost_in_that_very_step(self):
         for has_closure in False, True:
@@ -177,6 +178,7 @@ def regress(rate, method, steps, config=None, repeats=1):
     return curves[method].merged.evaluation, statistics.median(factors)
 
 
+@needs()
 class Learning(unittest.TestCase):
     def test_a_cautious_rate_learns_as_much_on_four_workers_as_in_one_process(self):
         alone, _ = regress(1e-3, "alone", steps=400)
@@ -225,6 +227,7 @@ def descend(me, options):
     return [round(1000 * factor, 3) for factor in factors], str(summary)
 
 
+@needs()
 class Workers(InFolder):
     method = "sparse"
 
