@@ -188,6 +188,10 @@ class Learning(unittest.TestCase):
         self.assertGreater(with_formula, alone)
         self.assertGreater(factor, 4)
 
+    def test_a_very_high_rate_keeps_the_formula(self):
+        _, factor = regress(0.05, "sparse", steps=100)
+        self.assertEqual(2, factor)
+
     def test_a_high_rate_keeps_the_formula_also_if_batches_are_repeated(self):
         for repeats in 1, 4:
             _, factor = regress(0.01, "sparse", steps=200, repeats=repeats)

@@ -108,7 +108,7 @@ internal sealed class StepCoordinator(
 
         string method = methods.Method.Name;
         loop.Text.LogPlan(method);
-        if (loop.Plan.Request?.OwnSamples > 0 && method == GossipMethods.Sparse)
+        if (loop.Plan.Request is { HasOwnData: true } && method == GossipMethods.Sparse)
             context.Log.SparseWithOwnData();
     }
 }

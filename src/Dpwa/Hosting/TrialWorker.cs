@@ -101,7 +101,7 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
             MaxUpload = options.MaxUpload,
             StepsPerWorker = plan.Steps > 0 ? plan.StepsPerWorker(workers) : null,
             Resumes = samplesInModel > loop.Batches.OwnSamples,
-            HasOwnData = plan.Request?.OwnSamples > 0,
+            HasOwnData = plan.Request is { HasOwnData: true },
             Accumulation = accumulation,
             RecipeAccumulation = recipeAccumulation,
             RecipeStepsPerStep = rule.RecipeSteps,

@@ -63,8 +63,11 @@ internal sealed class MembershipSnapshot(WorkerEntry self, WorkerEntry[] peers)
     {
         get
         {
+            if (Self.OwnSamples == 0)
+                return null;
+
             double samples = Self.OwnSamples;
-            bool lacksSize = Self.OwnSamples == 0;
+            bool lacksSize = false;
             foreach (WorkerEntry peer in Live)
             {
                 if (peer.IsTraining)

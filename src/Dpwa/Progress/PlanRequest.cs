@@ -70,6 +70,9 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     /// <summary>With its own data, the samples in all of this worker's epochs, or in one if the length is in steps; otherwise, 0.</summary>
     public long OwnSamples => Data == DataKind.Own ? SamplesOfAllEpochs : OwnDataSize;
 
+    /// <summary>Whether this worker has its own data set of a known size, also if the length is in steps.</summary>
+    public bool HasOwnData => OwnSamples > 0;
+
     /// <summary>The part of the request on which all workers of a run must agree.</summary>
     public RunTerms Terms => Data switch
     {

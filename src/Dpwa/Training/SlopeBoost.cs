@@ -1,6 +1,6 @@
 namespace Dpwa.Training;
 
-/// <summary>What an adapter has measured in a step of the optimizer.</summary>
+/// <summary>The slope of the loss, as an adapter has measured it in a step of the optimizer.</summary>
 /// <param name="Value">
 /// The dot product of the step's gradient and a displacement of the weights, including the peers' updates: that of one step, which has
 /// ended <see cref="Lag"/> steps ago. It is negative if the loss still falls in that direction, and NaN if it is not known.
