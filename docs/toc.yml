@@ -13,6 +13,7 @@
 - { name: TorchSharp, href: guides/torchsharp.md }
 - { name: "Trainer, Lightning and Accelerate", href: guides/frameworks.md }
 - { name: QLoRA with TRL or Unsloth, href: guides/qlora.md }
+- { name: diffusers and kohya, href: guides/diffusers.md }
 - { name: Ultralytics YOLO, href: guides/yolo.md }
 - { name: Your own PyTorch loop, href: guides/pytorch-loop.md }
 - { name: Integrate a trainer, href: guides/trainers.md }

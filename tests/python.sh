@@ -9,6 +9,7 @@
 #   bash tests/python.sh --latest             the same tests with the latest releases, without pins
 #   bash tests/python.sh --qlora              the tests that need bitsandbytes
 #   bash tests/python.sh --trainers           the tests that need YOLO, Keras or fastai
+#   bash tests/python.sh --scripts            unchanged Accelerate scripts with faults and resumes, and runs that must keep their result
 #   bash tests/python.sh --terminal           compares the output of real runs in tmux with its snapshots
 #   bash tests/python.sh --internet           trains with real workers on long and lossy paths; needs root and iproute2
 #   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_run.py -k saves
@@ -23,7 +24,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 python=$(bash tests/python-environment.sh)
 site=$PWD/artifacts/python
-case ${1-} in --oldest | --latest | --matrix | --qlora | --trainers | --terminal | --internet) site+=${1#-} ;; esac  # they may run at once
+case ${1-} in --oldest | --latest | --matrix | --qlora | --trainers | --scripts | --terminal | --internet) site+=${1#-} ;; esac  # they may run at once
 export PYTHONPATH=$site OMP_NUM_THREADS=1 DPWA_TEST_FRAMEWORKS=required
 
 build() {
@@ -74,6 +75,17 @@ if [ "${1-}" = --trainers ]; then
   DPWA_TEST_DEVICE=cpu pytest -n 2 python/tests/test_{trainers,yolo}.py "${@:2}"
   exit
 fi
+if [ "${1-}" = --scripts ]; then
+  DPWA_TEST_DEVICE=cpu pytest -n 2 python/tests -m scripts "${@:2}"
+  command -v micromamba > /dev/null || { echo "skipped: the oldest and the newest Python need micromamba"; exit; }
+  for version in 3.9 3.12 3.14; do        # the oldest, the last before PEP 667, and the newest
+    cache=${XDG_CACHE_HOME:-$HOME/.cache}/dpwa
+    [ -x "$cache/python$version/bin/python" ] ||
+      flock "$cache/lock" micromamba create -y -q -r "$cache/conda" -p "$cache/python$version" -c conda-forge "python=$version"
+    PYTHONPATH='' "$cache/python$version/bin/python" -B python/tests/test_variables.py
+  done
+  exit
+fi
 if [ "${1-}" = --terminal ]; then
   [ -n "${CI-}" ] || dotnet build -c Release -v quiet --nologo examples/GettingStarted
   pytest -n 2 python/tests/terminal_runs.py -k 'not Yolo'
@@ -99,7 +111,7 @@ fi
 others=$!
 
 status=0
-DPWA_TEST_DEVICE=cpu pytest python/tests -m 'not slow and not trainers and not examples' || status=$?
+DPWA_TEST_DEVICE=cpu pytest python/tests -m 'not slow and not scripts and not trainers and not examples' || status=$?
 wait "$others" || status=$?
 cat "$site/others.log"
 exit "$status"

@@ -591,8 +591,7 @@ class Buffers(unittest.TestCase):
         self.assertEqual((2, 2), (mine.weight[0, 0], mine.running_mean[0]))
         for name in own:
             self.assertEqual((1, 3), (mine.get_buffer(name)[0], theirs.get_buffer(name)[0]), name)
-        named = [line for line in logs.output if "mask, bank, queue, running_means" in line]
-        self.assertEqual(2, len(named), logs.output)  # once for each worker
+        self.assertEqual([], [line for line in logs.output if "These buffers" in line])
 
     def test_a_buffer_is_averaged_if_an_include_pattern_names_it(self):
         mine, theirs = (
@@ -601,8 +600,17 @@ class Buffers(unittest.TestCase):
         with Warnings() as lines, Pair(mine, theirs, include=["*", "codes"]) as pair:
             pair.average()
         self.assertEqual((2, 1), (mine.codes[0], mine.mask[0]))
-        self.assertRegex(lines[0], r"^OwnBuffers: .*\bmask\b.*'include'")
-        self.assertNotIn("codes", lines[0])
+        self.assertEqual([], [line for line in lines if line.startswith("OwnBuffers")])
+
+    def test_a_buffer_that_is_not_averaged_is_named_once_it_changes(self):
+        mine, theirs = (with_buffers(1.0, alpha=torch.ones(2), bank=torch.ones(2)) for _ in "12")
+        with Warnings() as lines, Pair(mine, theirs) as pair:
+            pair.average()
+            self.assertEqual([], lines)
+            mine.bank.fill_(2)
+            pair.merge()
+        (line,) = lines
+        self.assertRegex(line, r"^OwnBuffers: .* values: bank\. .*`include`")
 
     def test_every_kind_of_normalization_has_statistics_that_are_averaged(self):
         own = nn.Module()

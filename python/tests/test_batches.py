@@ -10,7 +10,7 @@ import torch
 from teams import needs
 from test_adapters import Warnings, cluster
 from torch import nn
-from torch.utils.data import DataLoader
+from torch.utils.data import DataLoader, IterableDataset
 
 import dpwa
 
@@ -33,6 +33,19 @@ class Batches(unittest.TestCase):
         )
         self.addCleanup(loader.training.close)
         return loader
+
+    def test_a_stream_that_repeats_its_batches_is_refused(self):
+        class Stream(IterableDataset):
+            def __init__(self, repeats):
+                self.repeats = repeats
+
+            def __iter__(self):
+                for batch in READY[:-1]:
+                    yield from batch.repeat(self.repeats)
+
+        with self.assertRaisesRegex(dpwa.ConfigurationError, "repeats its batches"):
+            next(iter(self.join(DataLoader(Stream(repeats=3), 4))))
+        self.assertEqual(4, len(next(iter(self.join(DataLoader(Stream(repeats=1), 4))))))
 
     def train(self, batches, accumulation=1):
         trained = []

@@ -46,6 +46,7 @@ MEMBERS = {
 INTERNAL = {
     "Training": ["core"],
     "Worker": ["core"],
+    "loop.Loader": ["epoch_of_run"],
     "MergeResult": ["core"],
 }
 

@@ -1,4 +1,4 @@
-"""A schedule that still has its length from DDP."""
+"""A schedule that ends long before its run, as when it still has its length from DDP."""
 
 import functools
 import math
@@ -50,7 +50,12 @@ OTHERS = {
     "warmup function": function(lambda step, total: min(1, step / total)),
     "restart function": function(lambda step, total: cosine(step % (total + 1), total)),
     "triangle function": function(lambda step, total: 1 - abs(2 * (step % total) / total - 1)),
-    "exponential function": function(lambda step, total: 0.01 ** (step / total)),
+    "exponential function": function(lambda step, total: 0.1 ** (step / total)),
+    "restarts with a warmup": function(
+        lambda step, total: min(step % total / 20, cosine(step % total, total))
+    ),
+    "two decays by 10": function(lambda step, total: 0.1 ** min(2, step // (total // 2))),
+    "decay to a half": lambda optimizer, total: lr.LinearLR(optimizer, 1, 0.5, total // 4),
     "step function": function(lambda step, total: 0.1 if step >= total else 1),
     "function that raises later": function(lambda step, _: ([1] * 50)[step]),
 }
@@ -79,10 +84,16 @@ class DdpLength(unittest.TestCase):
             for workers in (2, 8):
                 with self.subTest(name, workers=workers):
                     _, [line] = self.begin(create, STEPS, workers)
-                    self.assertIn(
-                        f"ends after about 192 steps, but the run will advance it by {STEPS * workers} steps",
-                        line,
+                    self.assertRegex(
+                        line, rf"ends after about 1[89]\d steps, .* by {STEPS * workers}\. .* DDP"
                     )
+
+    def test_a_decay_that_ends_before_four_fifths_of_the_run_gets_a_warning(self):
+        for name, create in (DECLARED | FUNCTIONS).items():
+            with self.subTest(name):
+                _, [line] = self.begin(create, int(0.75 * STEPS), workers=1)
+                self.assertRegex(line, r"From 7\d% of the run on.* the same length")
+                self.assertEqual((1, []), self.begin(create, int(0.85 * STEPS), workers=1))
 
     def test_a_decay_over_the_whole_run_gets_no_warning(self):
         for name, create in (DECLARED | FUNCTIONS).items():

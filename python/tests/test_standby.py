@@ -26,7 +26,7 @@ def stand_by(training, keeps_model=False):
 
     standby.stand_by(training)
     if keeps_model:
-        standby.keep_final_model(training)
+        training.finish()
 
 
 def train(me, net):

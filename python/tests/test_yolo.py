@@ -123,7 +123,9 @@ class WithYolo(InFolder):
         """Returns a function that starts a command on a new machine of the run."""
         address = f"127.0.0.1:{free_ports(1)[0]}"
         self.finish(self.start("home", *DPWA, "token", "--workers", "2", address))
-        token = next(word for word in self.log("home").split() if word.startswith("dpwa1-"))
+        token = self.token = next(
+            word for word in self.log("home").split() if word.startswith("dpwa1-")
+        )
         self.start("relay", *DPWA, "relay", token, *(["--keep", "runs"] if keeps else []))
         self.until(lambda: "listens" in self.log("relay"))
 
@@ -204,6 +206,33 @@ class OneRun(WithYolo):
         self.assertEqual(self.values("updates", "alone"), self.values("updates"))
         best = str(folder / "weights/best.pt")
         self.finish(self.start("user", sys.executable, "-c", LOAD, best, str(self.data)))
+
+    def test_the_guide_turns_a_pulled_file_into_a_checkpoint_with_the_best_weights(self):
+        import shapes
+
+        self.finish(self.start_relay()("first", self.program({"epochs": 2})))
+        self.finish(self.start("user", *DPWA, "pull", self.token, "model.safetensors"))
+        guide = (Path(__file__).parents[2] / "docs/guides/yolo.md").read_text("utf-8")
+        code = guide.split("```python\n")[1].split("```")[0]
+        settings = f"architecture, names = {str(self.model)!r}, dict(enumerate({shapes.NAMES}))\n"
+        self.finish(self.start("user", sys.executable, "-c", settings + code))
+
+        files = self.folder / "user/pulled.pt", self.run_folder("first") / "weights/best.pt"
+        pulled, best = (torch.load(file, weights_only=False)["model"] for file in files)
+        torch.testing.assert_close(list(pulled.parameters()), list(best.parameters()))
+        self.finish(self.start("user", sys.executable, "-c", LOAD, str(files[0]), str(self.data)))
+
+    def test_a_paused_run_is_not_begun_again_over_its_checkpoint(self):
+        join = self.start_relay(keeps=False)
+        program = self.program({"exist_ok": True}, deaths={"first": 2})
+        join("first", program).wait(TIMEOUT)
+        folder = self.run_folder("first")
+        before = {name: (folder / name).read_bytes() for name in ("results.csv", "weights/last.pt")}
+
+        self.assertEqual(1, join("first", program).wait(TIMEOUT))
+
+        self.assertIn("already made progress", self.log("first"))
+        self.assertEqual(before, {name: (folder / name).read_bytes() for name in before})
 
     def test_a_worker_whose_peer_never_comes_takes_the_steps_of_one_process(self):
         worker = self.start_relay()("first", self.program(), DPWA_DIVIDE_ACCUMULATION="0")
@@ -400,6 +429,12 @@ class Commands(WithYolo):
                 self.assertIn(f"YOLO's {argument.removesuffix('1')}", self.log("pc"))
                 self.assertNotIn("Traceback", self.log("pc"))
                 self.assertFalse((self.folder / "pc/runs").exists())
+
+    def test_tuning_is_refused(self):
+        source = f"from ultralytics import YOLO; YOLO({str(self.model)!r}).tune(iterations=2)"
+        self.assertEqual(1, self.start_workers([sys.executable, "-c", source]).wait(TIMEOUT))
+        self.assertIn("YOLO's tune() is not supported", self.log("pc"))
+        self.assertFalse((self.folder / "pc/runs").exists())
 
     def test_a_trainer_that_has_not_joined_is_stopped(self):
         source = f"import dpwa; dpwa.init(); exec(open({PROGRAM!r}).read())"

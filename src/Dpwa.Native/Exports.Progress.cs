@@ -89,6 +89,10 @@ internal static unsafe partial class Exports
         NativeWorker.Of(worker).Worker.DescribeData(_ => read);
     });
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_schedule_end")]
+    public static Status GetScheduleEnd(double declared, double* rates, int count, double* end) =>
+        Call(() => At(end) = ScheduleEnd.IfEarly(declared, SpanOf(rates, count)) ?? -1);
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_schedule_pace")]
     public static Status GetSchedulePace(
         int interval, double declared, double steps, double epochs, double stretch, int accumulation, int* isByEpoch, double* rate) =>

@@ -15,6 +15,7 @@ internal static class MergeJson
         ["model_id"] = result.Saving?.ModelId ?? 0,
         ["has_final_model"] = result.HasFinalModel,
         ["has_stale_averages"] = result.HasStaleAverages,
+        ["needs_live_model"] = result.NeedsLiveModel(),
         ["summary"] = Of(result.Summary),
     }.ToJsonString();
 

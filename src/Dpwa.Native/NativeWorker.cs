@@ -71,6 +71,8 @@ internal sealed unsafe class NativeWorker : IDisposable
             uses[indices[selected.Tensor]] = TensorUse.Exchanged;
         foreach (ModelTensor frozen in selection.Frozen)
             uses[indices[frozen]] = TensorUse.Frozen;
+        foreach (ModelTensor buffer in selection.OwnBuffers)
+            uses[indices[buffer]] = TensorUse.OwnBuffer;
         long number = Interlocked.Increment(ref s_last);
         All[number] = worker;
         return number;

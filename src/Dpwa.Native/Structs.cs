@@ -20,6 +20,7 @@ internal enum TensorUse : byte
     Own = 0,
     Exchanged = 1,
     Frozen = 2,
+    OwnBuffer = 3,
 }
 
 /// <summary><c>struct dpwa_tensor</c></summary>

@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 26
+#define DPWA_ABI 27
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -45,7 +45,8 @@ enum dpwa_kind {
 enum dpwa_use {
   DPWA_OWN = 0,       /* not exchanged */
   DPWA_EXCHANGED = 1,
-  DPWA_FROZEN = 2     /* not exchanged because it is frozen; warn the user if it changes */
+  DPWA_FROZEN = 2,    /* not exchanged because it is frozen; warn the user if it changes */
+  DPWA_OWN_BUFFER = 3 /* a buffer that is not exchanged; warn the user if it changes */
 };
 
 enum dpwa_outcome {
@@ -320,8 +321,9 @@ typedef struct dpwa_hashes {
 } dpwa_hashes;
 
 /* FROZEN_WEIGHTS: 64 consecutive elements of a matrix, which may differ by 5 %.
- * BATCH may differ, and then excuses another LEARNING_RATE. */
-enum dpwa_fingerprint_kind { DPWA_FROZEN_WEIGHTS, DPWA_LEARNING_RATE, DPWA_SETTING, DPWA_BATCH };
+ * BATCH: the samples of a step, and its batches. It may differ, and then excuses a LEARNING_RATE or a WEIGHT_DECAY that differs by
+ * at most twice its ratio. */
+enum dpwa_fingerprint_kind { DPWA_FROZEN_WEIGHTS, DPWA_LEARNING_RATE, DPWA_SETTING, DPWA_BATCH, DPWA_WEIGHT_DECAY };
 
 /* A sample of something that defines an experiment. Workers compare those with the same kind and name. */
 typedef struct dpwa_fingerprint {
@@ -480,6 +482,15 @@ int32_t dpwa_describe_data(int64_t worker, const dpwa_hashes *hashes);
 int32_t dpwa_schedule_pace(int32_t interval, double declared, double steps, double epochs, double stretch, int32_t accumulation,
                            int32_t *is_by_epoch, double *rate);
 
+/* The number of rates that is enough for dpwa_schedule_end. */
+#define DPWA_SCHEDULE_SAMPLES 500
+
+/* Finds a learning-rate schedule that ends long before its run.
+ * declared: the fraction of the run at which its settings end its decay; 0 if they do not.
+ * rates: for a schedule without that, its rates at equal distances, from the start of the run to the end.
+ * end: receives the fraction at which it ends, if that deserves a warning; otherwise, -1. */
+int32_t dpwa_schedule_end(double declared, const double *rates, int32_t count, double *end);
+
 /* Replaces the two betas of Adam with those for the next step. */
 int32_t dpwa_scale_betas(const dpwa_scale *scale, double *betas);
 
@@ -555,7 +566,8 @@ int32_t dpwa_final_merge(int64_t worker, double wait, int32_t is_leaving, int64_
 /* Returns the result of a merge as JSON, without blocking. "merged" is the number of other workers in the average,
  * "missing" lists the workers that are not in it, "saves" is true in the one worker that saves the model,
  * "has_final_model" is false in a worker that has kept its own weights, "has_stale_averages" is true if its moving averages
- * must make up for a pause, and "summary" has the statistics of the run, with a readable report in "text". */
+ * must make up for a pause, "needs_live_model" is true if dpwa_keep_final_model has work to do,
+ * and "summary" has the statistics of the run, with a readable report in "text". */
 int32_t dpwa_merge_result(int64_t merge, const char **json);
 
 /* Begins a save of the final model. Every worker makes the same saves, which are told apart by the file name in path.
@@ -579,8 +591,9 @@ int32_t dpwa_stand_by(int64_t merge, int32_t *exit_code);
  * without this call counts as lost. It does nothing in other workers. */
 int32_t dpwa_release_standbys(int64_t worker, int32_t trains_again);
 
-/* Makes the saver's tensors the final model that a relay keeps. After dpwa_stand_by, it also writes them to a rescue file, which
- * dpwa_confirm_save deletes. It does nothing in other workers. */
+/* Makes the saver's tensors the final model that a relay keeps. After dpwa_stand_by, or in a saver that has not started the run, it also
+ * writes them to a rescue file, which dpwa_confirm_save deletes. Call it when the training ends and before each save, if the merge has
+ * "needs_live_model". It does nothing in other workers. */
 int32_t dpwa_keep_final_model(int64_t worker);
 
 /* Waits while peers still need this worker for the final model. dpwa_close does that without a limit, unless you have

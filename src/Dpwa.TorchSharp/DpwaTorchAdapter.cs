@@ -47,6 +47,7 @@ public sealed class DpwaTorchAdapter : IDisposable
 {
     private readonly ModuleParameterSet _parameters;
     private readonly FrozenWatch _frozen;
+    private readonly FrozenWatch _buffers;
     private readonly TensorComparison _comparison;
     private readonly HashSet<optim.Optimizer> _loadedOptimizers = [];
     private double _lastLoss;
@@ -125,7 +126,8 @@ public sealed class DpwaTorchAdapter : IDisposable
     {
         torchOptions ??= new();
         _parameters = new ModuleParameterSet(net, torchOptions, optimizers: optimizers, averages: averages);
-        _frozen = new(net, _parameters.Frozen);
+        _frozen = new(() => net.named_parameters().Select(one => (one.name, (Tensor)one.parameter)), _parameters.Frozen);
+        _buffers = new(() => net.named_buffers(), _parameters.OwnBuffers);
         try
         {
             Connection = join(_parameters);
@@ -210,6 +212,7 @@ public sealed class DpwaTorchAdapter : IDisposable
     public void WeightsLoaded()
     {
         _frozen.Forget();
+        _buffers.Forget();
         Connection.WeightsLoaded();
         _parameters.SearchNext();
     }
@@ -225,7 +228,7 @@ public sealed class DpwaTorchAdapter : IDisposable
     public void UpdateSend(double loss)
     {
         Connection.UpdateSend(loss);
-        WarnOfFrozen(_frozen.Step());
+        WarnOfChanges(_frozen.Step(), _buffers.Step());
         foreach (FollowedScheduler scheduler in Schedulers)
             scheduler.Follow(Connection);
         _comparison.BeforeStep();
@@ -288,7 +291,7 @@ public sealed class DpwaTorchAdapter : IDisposable
     /// </example>
     public MergeResult FinalMerge(double loss = 0, TimeSpan? wait = null, CancellationToken cancellationToken = default)
     {
-        WarnOfFrozen(_frozen.Changed());
+        WarnOfChanges(_frozen.Changed(), _buffers.Changed());
         _parameters.SearchNext();
         return Connection.FinalMerge(loss, wait, cancellationToken);
     }
@@ -311,9 +314,11 @@ public sealed class DpwaTorchAdapter : IDisposable
         return !Schedulers.Exists(scheduler => scheduler.Drives(optimizer));
     }
 
-    private void WarnOfFrozen(IReadOnlyList<string> changed)
+    private void WarnOfChanges(IReadOnlyList<string> frozen, IReadOnlyList<string> buffers)
     {
-        if (changed.Count > 0)
-            Connection.Worker.Log.FrozenParametersChange(Words.List(changed, most: 5));
+        if (frozen.Count > 0)
+            Connection.Worker.Log.FrozenParametersChange(Words.List(frozen, most: 5));
+        if (buffers.Count > 0)
+            Connection.Worker.Log.OwnBuffers(Words.List(buffers, most: 5), Wording.Current.Include, buffers[0]);
     }
 }

@@ -311,9 +311,13 @@ public abstract partial class DpwaTraining : IDisposable
     {
         EnsureStarted();
         EndPartialStep();
-        if (_result is { } known)
-            return known;
+        MergeResult result = _result ?? Merge(cancellationToken);
+        result.KeepFinalModel?.Invoke();
+        return result;
+    }
 
+    private MergeResult Merge(CancellationToken cancellationToken)
+    {
         if (!cancellationToken.CanBeCanceled || IsCanceled)
             cancellationToken = _cancellation;
         _result = Adapter.FinalMerge(cancellationToken: cancellationToken);

@@ -98,6 +98,9 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     /// <summary>The names of the parameters that are not averaged only because they were frozen.</summary>
     internal IEnumerable<string> Frozen => _selection.Frozen.Select(tensor => tensor.Name);
 
+    /// <inheritdoc cref="TensorSelection.OwnBuffers"/>
+    internal IEnumerable<string> OwnBuffers => _selection.OwnBuffers.Select(tensor => tensor.Name);
+
     /// <summary>The current tensors of the model and of its moving averages.</summary>
     internal IEnumerable<(string Name, Tensor Tensor, TensorKind Kind)> Tensors => ModuleTensors.Of(_net, _averages);
 

@@ -98,6 +98,6 @@ public sealed class DpwaJoinException : DpwaException
     /// <summary>true if the run is complete or was stopped, so that there is nothing to do; otherwise, false.</summary>
     public bool HasRunEnded { get; }
 
-    internal static DpwaJoinException StoppedBy(string user) => new(
-        $"{user} has stopped all machines with 'dpwa stop --all'. To continue the run, start the same command again.", hasRunEnded: true);
+    internal static DpwaJoinException StoppedBy(string user) =>
+        new($"{user} has stopped all machines with 'dpwa stop --all'.", hasRunEnded: true);
 }

@@ -96,12 +96,19 @@ public sealed class MergeResult
     /// <summary>Gives this worker the final model before it saves in place of another.</summary>
     internal Action? TakeFinalModel { get; set; }
 
+    /// <summary>Returns true if <see cref="KeepFinalModel"/> would read the model.</summary>
+    internal Func<bool> NeedsLiveModel { get; init; } = static () => false;
+
+    /// <summary>Passes the weights that the program is about to save to the relay, if they have changed since the merge.</summary>
+    internal Action? KeepFinalModel { get; set; }
+
     /// <summary>Saves the final model on one worker. Call it on every worker, before you dispose the connection.</summary>
     /// <remarks>
     /// The model is written under a temporary name and then renamed, so a crash never leaves a partial file. The other
     /// workers block until <paramref name="write"/> has returned. If it throws, or the saving worker fails, exits or takes more than ten
     /// minutes, the next rank saves the model instead. You can call this method several times, and each call fails over separately.
     /// If all workers fail, the last one writes the weights to <c>*.final.safetensors</c> in its working directory.
+    /// If you have changed the weights since the merge, for example by loading the best ones, <c>dpwa pull</c> gets those too.
     /// </remarks>
     /// <param name="path">The file or folder of the final model. Missing parent folders are created.</param>
     /// <param name="write">A callback that writes the model to the temporary path that it receives.</param>
@@ -128,6 +135,7 @@ public sealed class MergeResult
         {
             if (!HasFinalModel)
                 TakeFinalModel?.Invoke();
+            KeepFinalModel?.Invoke();
             string temporary = saving.TemporaryFor(path);
             Directory.CreateDirectory(Path.GetDirectoryName(temporary)!);
             write(temporary);

@@ -216,6 +216,9 @@ public sealed record RunSummary
     internal IEnumerable<WorkerShare> Missed =>
         Workers.Where(worker => worker.Contribution == Contribution.Absent ? !HasSpareRanks : worker.IsMissing);
 
+    /// <summary>The name under which a relay keeps the run, which may be empty; null if none does.</summary>
+    internal string? KeptAs { get; init; }
+
     /// <summary>In the saver, its <see cref="MergeResult.RescueFile"/>.</summary>
     internal string? RescueFile { get; init; }
 

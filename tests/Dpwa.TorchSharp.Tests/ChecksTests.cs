@@ -19,6 +19,32 @@ public sealed class ChecksTests
         Assert.Contains("SchedulerInterval.Epoch", Assert.Throws<ArgumentException>(() => run.Join(0)).Message, StringComparison.Ordinal);
     }
 
+    [Theory]
+    [InlineData("cosine", 0.5, true)]
+    [InlineData("cosine", 1, false)]
+    [InlineData("function", 0.5, true)]
+    [InlineData("function", 1, false)]
+    [InlineData("decay to a half", 0.5, false)]
+    public void A_schedule_that_ends_long_before_the_run_gets_a_warning(string kind, double end, bool warns)
+    {
+        int epochs = (int)(end * JoinedRun.Epochs);
+        using var run = new JoinedRun(1)
+        {
+            Schedule = kind == "function" ? progress => Math.Max(0, 1 - progress / end) : null,
+            Scheduler = optimizer => kind switch
+            {
+                "cosine" => optim.lr_scheduler.CosineAnnealingLR(optimizer, epochs),
+                "decay to a half" => optim.lr_scheduler.LinearLR(optimizer, 1, 0.5, epochs),
+                _ => null,
+            },
+        };
+        run.Start(0);
+
+        run.Run();
+
+        Assert.Equal(warns ? 1 : 0, run.Logs.Of(nameof(LogMessages.ScheduleEndsEarly)).Length);
+    }
+
     [Fact]
     public void The_adapter_rejects_a_scheduler_whose_interval_is_unclear()
     {

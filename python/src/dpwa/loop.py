@@ -172,7 +172,9 @@ class Loader:
         was_in_loop = position.is_in_loop
         position.is_in_loop = True
         try:
-            has_trained = yield from self._train_until(next_epoch)
+            has_trained = yield from self._train_until(
+                next_epoch if self._feed.epochs else math.inf
+            )
             if has_trained:
                 self._end_epoch(next_epoch)
         except GeneratorExit:
@@ -183,6 +185,20 @@ class Loader:
             raise
         finally:
             position.is_in_loop = was_in_loop
+
+    def epoch_of_run(self, epoch: int) -> Iterator[Any]:
+        """Yields batches until the run has completed an epoch, and those of at least one step.
+
+        It is for an integration that counts the script's epochs, also in a run of ``steps``.
+
+        :meta private:
+        """
+        if self.training.done:
+            yield from self._after_merge()
+            return
+        has_trained = yield from self._train_until(epoch + 1)
+        if has_trained:
+            self._end_epoch(epoch + 1)
 
     def finish(self) -> MergeResult:
         """Completes the run with the final merge. See :meth:`dpwa.Training.finish`."""
@@ -226,11 +242,11 @@ class Loader:
 
     def _has_reached(self, epoch: float) -> bool:
         """Returns whether less than one global step is left before an epoch begins."""
-        epochs = self._feed.epochs
-        if not epochs or epoch >= epochs:
+        if epoch >= (self._feed.epochs or math.inf):
             return False  # the last epoch ends only with the run
         if self._feed.steps_per_epoch:
-            return self._position.clock + 1 > epoch * self._feed.steps_per_epoch + TOLERANCE
+            first_step = epoch * self._feed.steps_per_epoch
+            return first_step + TOLERANCE < min(self._position.clock + 1, self._position.steps)
         return self._position.metrics.epoch >= epoch - 1e-9
 
     def _catch_up(self) -> None:

@@ -112,8 +112,9 @@ internal sealed class PullCommand : DpwaCommand
                         await ConsiderSourceAsync(worker, () => client.OpenCircuitAsync(worker));
                 }
 
-                why ??= $"{Words.Run(self.Options.Run)} has none. 'dpwa runs' lists the runs. A relay with --keep gets a model after the "
-                    + "first steps.";
+                string run = self.Options.Run is "" ? "the run" : Words.Run(self.Options.Run);
+                why ??= $"{run} has no model yet. A relay with --keep gets one after the first steps. To see which runs it has, use "
+                    + "'dpwa runs', and select a named one with --run.";
             }
             catch (TransportException e)
             {

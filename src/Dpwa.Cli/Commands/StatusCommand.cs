@@ -15,6 +15,13 @@ internal sealed class StatusCommand : DpwaCommand
     private const int BarLength = 40;
     private const double DefaultTimeoutSeconds = 2;
 
+    private const string Legend = """
+
+        clock               a worker's estimate of the mean step count of all workers
+        score               how well its peers reach it, from 10 (failing) to 1000
+        consensus distance  how far the workers' models are from their average
+        """;
+
     private readonly WatchTarget _target = new();
     private readonly Option<double?> _timeout = Value<double?>(
         "--timeout", "SECONDS",
@@ -38,6 +45,8 @@ internal sealed class StatusCommand : DpwaCommand
     {
         using WatchedRun run = await _target.OpenAsync(arguments, arguments.GetValue(_timeout), DefaultTimeoutSeconds, ct);
         ClusterView view = await run.Watch.AskAsync(ct);
+        if (view.Absence is not null && run.Remote is { } remote && await remote.DescribeEndAsync(ct) is { } end)
+            view = view with { Absence = end };
         if (arguments.GetValue(_json)) Json.Print(ViewJson.Of(view, run.Config));
         else Print(view, IsStarting(view, run.Config));
 
@@ -67,6 +76,7 @@ internal sealed class StatusCommand : DpwaCommand
             console.Write(new Rows(progress.Line(Math.Min(BarLength, console.Profile.Width - RunProgress.TextWidth))));
         console.WriteLine(
             isStarting ? "The workers are starting or exiting: 'dpwa run' is active, but no worker is listening." : Summary(view));
+        if (view.Running.Any()) console.MarkupLineInterpolated($"[dim]{Legend}[/]");
     }
 
     /// <summary>Returns true if <c>dpwa run</c> is active for this run, and none of its workers is listening.</summary>

@@ -42,7 +42,7 @@ internal sealed class StopCommand : DpwaCommand
             if (Has(_all) && (Has(_logs) || Has(_grace)))
                 result.AddError("--logs and --grace apply only to this machine, so they cannot be combined with --all.");
             if (!Has(_all) && (Has(_run) || result.GetResult(_token) is { Tokens.Count: > 0 }))
-                result.AddError("A token and --run require --all. To stop only this machine, leave them out.");
+                result.AddError("To stop all machines of that run, add --all. To stop only this machine, write just 'dpwa stop'.");
         });
     }
 

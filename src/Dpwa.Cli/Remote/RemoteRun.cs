@@ -102,6 +102,21 @@ internal sealed class RemoteRun(Operator me, IReadOnlyList<WorkerAddress> addres
         return "To list the runs that a relay keeps, use 'dpwa runs TOKEN'. To select one by name, pass --run.";
     }
 
+    /// <summary>Returns how the run has ended and how to get its model; null unless a relay knows that it has.</summary>
+    public async Task<string?> DescribeEndAsync(CancellationToken ct)
+    {
+        foreach (RosterSource source in _sources.Where(source => source.IsReachable))
+        {
+            Schema.RunListing? run = (await source.ListRunsAsync(ct)).FirstOrDefault(run => run.Name == Options.Run);
+            if (run?.State is not (Schema.RunState.Complete or Schema.RunState.Stopped))
+                continue;
+            string end = run.State == Schema.RunState.Complete ? "The run is complete." : "The run has ended early.";
+            return run.HasSteps ? $"{end} To get its model, use 'dpwa pull'." : end;
+        }
+
+        return null;
+    }
+
     public void Dispose()
     {
         foreach (RosterSource source in _sources) source.Dispose();

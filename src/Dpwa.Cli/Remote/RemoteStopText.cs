@@ -39,10 +39,15 @@ internal sealed class RemoteStopText(RemoteRun run, IReadOnlyList<RosterEntry> m
         }
 
         Console.Out.WriteLine($"Stopped {results.Count - silent.Length} of {Screen.Plural(results.Count, "machine")}.");
-        Console.Out.WriteLine("To continue the run, start the same 'dpwa run' commands again.");
-        Console.Out.WriteLine(_relayHasModel
-            ? "The steps after the relay's last copy are then repeated. See 'dpwa runs'."
-            : "No relay has its model, so without a checkpoint it begins again.");
+        if (_relayHasModel)
+        {
+            Console.Out.WriteLine("To continue the run, start the same 'dpwa run' commands again.");
+            Console.Out.WriteLine("The steps after the relay's last copy are then repeated. See 'dpwa runs'.");
+        }
+        else
+        {
+            Console.Out.WriteLine("No relay has its model, so your program must resume from a checkpoint to continue the run.");
+        }
     }
 
     private static string WorkersOf(RosterEntry entry) => entry.Ranks is [] ? "no rank" : Screen.Names([.. entry.Workers]);

@@ -30,6 +30,23 @@ internal sealed class RosterSource(WorkerAddress address, WorkerQuery query) : I
         return _asking;
     }
 
+    /// <summary>Returns the runs of the relay at this address; none if there is no relay.</summary>
+    public async Task<IReadOnlyList<Schema.RunListing>> ListRunsAsync(CancellationToken ct)
+    {
+        try
+        {
+            await _asking;
+
+            // The relay has assigned the open connection to one run, which knows nothing of the others.
+            query.Disconnect();
+            return (await query.ListRunsAsync(ct)).Runs;
+        }
+        catch (TransportException)
+        {
+            return [];
+        }
+    }
+
     public void Dispose() => query.Dispose();
 
     private async Task SendAsync(RosterRequest request, CancellationToken ct)

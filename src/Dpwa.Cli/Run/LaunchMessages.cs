@@ -10,8 +10,11 @@ namespace Dpwa.Cli.Run;
 /// <remarks>Until its summary, a healthy run has only debug messages.</remarks>
 internal static class LaunchMessages
 {
-    private const string FailedAsSaver = "But the program has failed after the training. If no worker has saved the model, run the same "
-        + "command again. With 'dpwa relay --keep', that takes no training step.";
+    private const string FailedBeforeSave = "But the program has failed after the training. If it has not saved the model, load the rescue "
+        + "file. If a relay keeps the run, you can instead run the same command again, which takes no training step.";
+
+    private const string FailedAfterSave = "But the program has failed after it had saved the model. The training is complete, so repeat "
+        + "only what has failed, with that model and without 'dpwa run'.";
 
     /// <summary>Returns the lines for an event; none for the workers' output and for progress.</summary>
     public static IEnumerable<MessageLine> Of(LaunchEvent what) => what switch
@@ -37,6 +40,7 @@ internal static class LaunchMessages
         WorkerOutcome.Stopped => "stopped",
         WorkerOutcome.Killed => "killed",
         WorkerOutcome.RanTwoPrograms => "failed: it ran two programs at once",
+        WorkerOutcome.Rejected => "failed: it could not take part in the run",
         WorkerOutcome.NeverJoined => "failed: it never joined the run",
         _ => $"failed: {ExitCodes.Describe(exitCode)}",
     };
@@ -71,7 +75,8 @@ internal static class LaunchMessages
     private static IEnumerable<MessageLine> Problems(IReadOnlyList<WorkerResult> results)
     {
         List<MessageLine> lines = [];
-        if (results.Any(result => result.HasFailedAsSaver)) lines.Add(Error(FailedAsSaver));
+        if (results.FirstOrDefault(result => result.HasFailedAsSaver) is { } failed)
+            lines.Add(Error(failed.IsModelSaved ? FailedAfterSave : FailedBeforeSave));
         if (results.FirstOrDefault(result => result.Outcome is WorkerOutcome.NeverJoined) is { } alone)
             lines.AddRange(Lines(LogLevel.Error, NeverJoined(alone)));
         if (results.Select(result => result.FailedAfterRemoteSaver).FirstOrDefault(name => name is not null) is { } saver)

@@ -99,6 +99,7 @@ internal sealed class RunSupervisor(
             Record = directory.Record.ToJson(),
             Reports = directory.Record.Reports,
             Histories = OpenHistories(),
+            KeptRun = joined?.Saved.Record.RunIds is [var id, ..] ? $"{(uint)id:x8}" : null,
         };
 
         void LogAndShow(LaunchEvent what)
@@ -173,13 +174,17 @@ internal sealed class RunSupervisor(
         group.Stop();
     }
 
+    private static string HowToContinue(JoinedRun run) => run.RelayHasModel
+        ? "To continue the run, start the same command again."
+        : "No relay has the model, so the program must resume from a checkpoint to continue the run.";
+
     private async Task ReportEndAsync(JoinedRun run, IReadOnlyList<WorkerResult> results, WorkerGroup group, StopSignals signals)
     {
         if (results.All(result => result.IsSuccess && !result.IsRunUnfinished)) run.Finish();
         if (results.Max(result => result.RunEnd) is { } end)
             await run.ReportEndAsync(end, text => Show(Notice.Waiting(text)), group.Stopping);
         else if (run.Stopped.IsCompleted)
-            Show(new Notice("stoppedByUser", DpwaJoinException.StoppedBy(await run.Stopped).Message));
+            Show(new Notice("stoppedByUser", $"{DpwaJoinException.StoppedBy(await run.Stopped).Message} {HowToContinue(run)}"));
         else if (run.RelayHasModel && signals.ExitCode is not null)
             Show(Notice.Waiting("Run the same command to continue from a live worker, or from the relay's copy, which may be older."));
 

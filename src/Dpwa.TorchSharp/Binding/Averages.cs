@@ -45,10 +45,8 @@ internal sealed class Averages(List<MovingAverage> all, Worker worker, double? s
     /// <summary>With sparse gossip, the final average is the saver's own, which may have paused while the others went on.</summary>
     public void AfterMerge(MergeResult result)
     {
-        if (all is [] || result is not { Saves: true, HasStaleAverages: true } || Lag == 0)
-            return;
-        all.ForEach(average => average.Update(Lag * stretch ?? 1));
-        worker.Ended?.KeepFinalModel();
+        if (result is { Saves: true, HasStaleAverages: true } && Lag != 0)
+            all.ForEach(average => average.Update(Lag * stretch ?? 1));
     }
 
     private static bool Trains(OptimizerHelper optimizer, MovingAverage average) =>

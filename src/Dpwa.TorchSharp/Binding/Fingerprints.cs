@@ -17,10 +17,13 @@ internal static class Fingerprints
         yield return new(FingerprintKind.LearningRate, "initial learning rate", [.. groups.Select(one => (float)one.InitialLearningRate)]);
 
         // Each optimizer has its own class of options. Schedulers may have cycled the momentum and the first beta.
-        foreach (string name in new[] { "weight_decay", "beta2" })
+        yield return OfOption(FingerprintKind.WeightDecay, "weight_decay");
+        yield return OfOption(FingerprintKind.Setting, "beta2");
+
+        Fingerprint OfOption(FingerprintKind kind, string name)
         {
             IEnumerable<object?> values = groups.Select(one => one.Options.GetType().GetField(name)?.GetValue(one.Options));
-            yield return new(FingerprintKind.Setting, $"optimizer's {name}", [.. values.OfType<double>().Select(one => (float)one)]);
+            return new(kind, $"optimizer's {name}", [.. values.OfType<double>().Select(one => (float)one)]);
         }
     }
 

@@ -1,4 +1,5 @@
 using System.Reflection;
+using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Training;
 using static TorchSharp.torch.optim;
@@ -20,10 +21,16 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
     /// <summary>Keeps a position that rounding has left just below a whole number from losing a step.</summary>
     private const double RoundingTolerance = 1e-6;
 
+    /// <summary>A linear decay to at most this factor is meant as the end of the training.</summary>
+    private const double MaxFinalFactor = 0.05;
+
     private SchedulePace? _pace;
     private long _schedulerPosition;
     private double _plannedSteps;
     private bool _hasFollowed;
+
+    /// <summary>The fraction of the run at which the schedule has decayed; 0 if that is unknown, or it keeps a part of its rate.</summary>
+    private double _declaredEnd;
 
     /// <summary>The scheduler's own count of calls when Dpwa last looked. If it has risen, the program has stepped it.</summary>
     private double _lastStepCount = NumberIn(scheduler, "_step_count");
@@ -50,6 +57,8 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
             return $"The scheduler {name} is stepped once per epoch, but this run has no epochs. Use DpwaTraining.Join or Batches.";
         _pace = pace;
         _plannedSteps = run.Steps;
+        double schedulerSteps = pace.Value.Rate * (pace.Value.IsByEpoch ? run.Epochs : run.Steps);
+        _declaredEnd = schedulerSteps > 0 && !KeepsRate(scheduler) ? LengthOf(scheduler) / schedulerSteps : 0;
         return null;
     }
 
@@ -70,6 +79,8 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
         bool isBeforeFirstEpoch = !_hasFollowed && target < 1;
         if (callsByProgram > 0 && (!isByEpoch || isBeforeFirstEpoch))
             throw new InvalidOperationException("Dpwa steps the scheduler by the progress of the run. Remove your calls of its step().");
+        if (!_hasFollowed && ScheduleEnd.IfEarly(_declaredEnd, rates: []) is { } end)
+            connection.Worker.Log.ScheduleEndsEarly(100 * end);
         _hasFollowed = true;
 
         // OneCycleLR throws if it is stepped beyond its length.
@@ -147,6 +158,11 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
         impl.ChainedLR => PartsOf(scheduler).Select(LengthOf).DefaultIfEmpty().Max(),
         _ => 0,
     };
+
+    /// <summary>Returns true if a schedule goes on at a useful rate after its decay, which may well be short then.</summary>
+    private static bool KeepsRate(LRScheduler scheduler) => scheduler is impl.LinearLR
+        ? NumberIn(scheduler, "_end_factor") > MaxFinalFactor
+        : PartsOf(scheduler).LastOrDefault() is { } last && KeepsRate(last);
 
     private static IEnumerable<LRScheduler> PartsOf(LRScheduler scheduler) =>
         FieldOf(scheduler, "_schedulers") as IEnumerable<LRScheduler> ?? [];

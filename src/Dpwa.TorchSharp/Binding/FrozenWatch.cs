@@ -1,13 +1,14 @@
 using TorchSharp;
-using TorchSharp.Modules;
 using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Binding;
 
 /// <summary>
-/// Detects frozen parameters that change, such as those of an EMA teacher, by sampling them at steps 1, 2, 4, 8 and so on.
+/// Detects tensors that change although they are not averaged, such as an EMA teacher, by sampling them at steps 1, 2, 4, 8 and so on.
 /// </summary>
-internal sealed class FrozenWatch(nn.Module module, IEnumerable<string> names)
+/// <param name="tensors">Returns the model's present tensors of that kind.</param>
+/// <param name="names">The names of those to watch.</param>
+internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>> tensors, IEnumerable<string> names)
 {
     private const int Samples = 64;
 
@@ -32,12 +33,12 @@ internal sealed class FrozenWatch(nn.Module module, IEnumerable<string> names)
         if (_names.Count == 0)
             return [];
         var changed = new List<string>();
-        foreach ((string name, Parameter parameter) in module.named_parameters())
+        foreach ((string name, Tensor tensor) in tensors())
         {
-            if (!_names.Contains(name) || parameter.requires_grad || Sample(parameter) is not { } values)
+            if (!_names.Contains(name) || tensor.requires_grad || Sample(tensor) is not { } values)
                 continue;
 
-            var reading = new Reading(parameter.dtype, values);
+            var reading = new Reading(tensor.dtype, values);
             if (_samples.TryGetValue(name, out Reading old) && reading.HasChangedSince(old))
                 changed.Add(name);
             _samples[name] = reading;

@@ -1,3 +1,4 @@
+using Dpwa.Monitoring;
 using Dpwa.Progress;
 using static TorchSharp.torch.optim;
 using static TorchSharp.torch.optim.lr_scheduler;
@@ -29,6 +30,11 @@ internal sealed class Schedules(DpwaTorchAdapter adapter, Optimizer[] optimizers
         Optimizer[] own = [.. optimizers.Where(one => function is null && !adapter.Schedulers.Exists(scheduler => scheduler.Drives(one)))];
         _copied = new(own, _schedulers, adapter.Connection);
         _copied.Publish();
+        if (function is null)
+            return;
+        double[] factors = [.. Enumerable.Range(0, ScheduleEnd.Samples).Select(i => function((double)i / ScheduleEnd.Samples))];
+        if (ScheduleEnd.IfEarly(declared: 0, factors) is { } end)
+            adapter.Connection.Worker.Log.ScheduleEndsEarly(100 * end);
     }
 
     /// <summary>Sets the rates for the step that the adapter has begun.</summary>

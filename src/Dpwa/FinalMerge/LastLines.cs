@@ -44,6 +44,8 @@ internal static class LastLines
             yield return Warning(warning);
         foreach (MessageLine line in WhereModelIs(run))
             yield return line;
+        if (run is { KeptAs: { } name, IsFinal: true })
+            yield return Information($"To get the relay's copy: dpwa pull TOKEN FILE{(name is "" ? "" : $" --run {name}")}");
     }
 
     /// <summary>Returns what the other workers have added to the fastest one; null if that is not known.</summary>

@@ -70,6 +70,12 @@ internal sealed class Saving(
     /// <summary>Whether the saver has confirmed a save, or has released the others.</summary>
     public bool IsSettled => View.Saved is not null;
 
+    /// <summary>Whether the program has begun a save.</summary>
+    public bool HasBegun => _names.Count > 0;
+
+    /// <summary>Whether this worker has shut down, or has begun the next run.</summary>
+    public bool IsOver => _last is not null || context.IsClosing;
+
     /// <summary>Whether the saver begins another run, so that all workers need its weights.</summary>
     public bool GoesOn => Has(TrainsAgain);
 
@@ -109,8 +115,6 @@ internal sealed class Saving(
     }
 
     private MergeView View => _last ?? end.View;
-
-    private bool IsOver => _last is not null || context.IsClosing;
 
     /// <summary>Whether the peers wait for each save, so that one of them can take it over.</summary>
     private bool CanFailOver => _last is null && !HasStandbys;

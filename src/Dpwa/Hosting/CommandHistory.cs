@@ -11,6 +11,11 @@ namespace Dpwa.Hosting;
 /// <param name="Next">The number of the training after its last one; 0 unless it has succeeded.</param>
 internal sealed record ProgramEntry(string Hash, byte First, byte Next = 0);
 
+/// <summary>A training with more progress than a restart may throw away.</summary>
+/// <param name="Number">Its number.</param>
+/// <param name="Start">See <see cref="CommandHistory.Start"/>.</param>
+internal sealed record AdvancedTraining(byte Number, string Start);
+
 /// <summary>Numbers the trainings of the command that <c>dpwa run</c> starts for a worker, which may run several programs.</summary>
 /// <remarks>
 /// A program's first training has the number at which the last successful program has stopped. So a retry, which runs its program from
@@ -41,6 +46,9 @@ internal sealed record CommandHistory
     /// <summary>Whether a program of this start has begun a training, and none has since ended it and succeeded.</summary>
     public bool IsUnfinished { get; init; }
 
+    /// <summary>The latest training that has got too far to begin again, and the start in which it did; null if there is none.</summary>
+    public AdvancedTraining? Advanced { get; init; }
+
     /// <summary>The saver of the last program, if that has succeeded and the saver belongs to another launcher; otherwise, null.</summary>
     public string? RemoteSaver { get; init; }
 
@@ -65,7 +73,15 @@ internal sealed record CommandHistory
     {
         if (stored?.Start == start)
             return stored;
-        return new() { Start = start, Programs = stored?.Programs ?? [], Number = 1, Latest = stored?.Latest ?? 1, IsCatchingUp = true };
+        return new()
+        {
+            Start = start,
+            Programs = stored?.Programs ?? [],
+            Number = 1,
+            Latest = stored?.Latest ?? 1,
+            IsCatchingUp = true,
+            Advanced = stored?.Advanced,
+        };
     }
 
     public void Write(StateStore store) => store.TryWrite(Entry, JsonSerializer.Serialize(this, CommandJson.Default.CommandHistory));

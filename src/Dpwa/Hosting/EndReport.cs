@@ -36,6 +36,7 @@ internal sealed class EndReport(
             HasMixedData = data.HaveDiffered(members),
             WhyCoverageIsUnknown = data.WhyCoverageIsUnknown(members, ledger.Plan.Terms.Data),
             HasSpareRanks = context.Options.HasToken,
+            KeptAs = context.Peers.Relay is { Keeps: true } ? context.Options.Run : null,
             Unit = loop.Plan.Unit,
             HasSlowLink = end.Request.HasSlowLink,
             IsLeaving = end.Request.IsLeaving,

@@ -49,6 +49,7 @@ internal sealed class EndedRun
         {
             ExitCode = endsRun && endedBy is null ? 1 : 0,
             HasStaleAverages = report.HasStaleAverages,
+            NeedsLiveModel = () => NeedsLiveModel,
         };
         Saving?.Confirmed += Result.DeleteRescueFile;
         Saving?.Confirmed += Settle;
@@ -79,6 +80,15 @@ internal sealed class EndedRun
 
     private Saving? Saving => Result.Saving;
 
+    private bool NeedsLiveModel => Saving is { IsOver: false } && (Offer.IsForRelay || IsRescueDue);
+
+    /// <summary>Whether the program might never save the final model. It may fail, or save in a way that Dpwa does not see.</summary>
+    private bool IsRescueDue =>
+        Saving is { Saves: true, IsSettled: false, HasBegun: false } && (Saving.HasStandbys || IsUnexpectedSaver);
+
+    /// <summary>Whether this worker is to save, but has not started the run. Its program may have read the role only once.</summary>
+    private bool IsUnexpectedSaver => Result is { Saves: true, Summary.IsFinal: true } && !_start.StartsRun;
+
     private bool HasLingeredLong => _context.Now > _endedAt + _context.Options.Timeout;
 
     /// <summary>
@@ -107,12 +117,24 @@ internal sealed class EndedRun
             _watch.MarkSuspended(Saving!.Saver.Worker);
     }
 
-    /// <summary>Offers the saver's live weights to the relay. In an unchanged program, it also writes the rescue file.</summary>
+    /// <summary>
+    /// Makes the saver's live weights the final model, for the relay and for the rescue file. A program may have loaded its best weights
+    /// since the merge, so this happens when it finishes its training, and again before each save.
+    /// </summary>
     public void KeepFinalModel()
     {
-        Offer.TakeLiveModel();
-        if (Saving is { Saves: true, HasStandbys: true, IsSettled: false })
-            NoteRescueFile(_rescue.TrySaveLiveModel());
+        if (!NeedsLiveModel)
+            return;
+        try
+        {
+            Offer.TakeLiveModel();
+            if (IsRescueDue)
+                NoteRescueFile(_rescue.TrySaveLiveModel());
+        }
+        catch (InvalidOperationException)
+        {
+            // The program has converted or freed its tensors. The merged model remains, and the save must go on.
+        }
     }
 
     /// <inheritdoc cref="Saving.Release"/>
@@ -164,6 +186,10 @@ internal sealed class EndedRun
     {
         // The next worker in line may have exited without trying to save.
         RescueUnsavedModel();
+
+        // A program with the low-level calls has none after the merge at which to keep the model.
+        if (IsUnexpectedSaver && Saving is { IsSettled: false } && !_isSuperseded && Result.RescueFile is null)
+            NoteRescueFile(_rescue.TrySaveSharedState());
         Settle();
         Saving?.End();
     }
@@ -207,7 +233,9 @@ internal sealed class EndedRun
     private Saving NewSaving()
     {
         // A token belongs to one run even if all its workers are replaced, so it identifies the run better than the ID.
-        uint run = _context.Options.HasToken ? (uint)NameHash.Of(_context.Options.Scope) + _heartbeats.Id.Number : _heartbeats.Id.Value;
+        uint run = _context.Options.HasToken
+            ? (uint)NameHash.Of(TrainingSeries.NameOnDisk(_context.Options)) + _heartbeats.Id.Number
+            : _heartbeats.Id.Value;
         var file = new ResultFile(
             _context.Name, run, HasMetNobody(), MayAnotherModelFollow, pause: () => Block(static () => false, RunEnd.ShortPause));
         return new Saving(_context, _heartbeats, End, file, Block)

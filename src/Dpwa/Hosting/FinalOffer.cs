@@ -19,7 +19,11 @@ internal sealed class FinalOffer(
     /// <summary>The time after which the user is told why the worker has not exited yet, if no upload shows that.</summary>
     private static readonly TimeSpan LongUpload = TimeSpan.FromSeconds(15);
 
+    /// <summary>The number of times that a saver can replace the final weights.</summary>
+    private const int MaxChanges = 999;
+
     private volatile FinalModel? _final;
+    private volatile int _changes;
     private volatile bool _isInterrupted;
     private TimeSpan? _progressedAt;
     private TimeSpan? _awaitedSince;
@@ -39,6 +43,9 @@ internal sealed class FinalOffer(
         }
     }
 
+    /// <summary>Whether this worker offers a final model that a relay or <c>dpwa pull</c> may download.</summary>
+    public bool IsForRelay => context.Options.HasToken && Offer is { IsFinal: true };
+
     /// <summary>The weights that are offered.</summary>
     public Snapshot? Weights => server.Returned ?? replica.Newest;
 
@@ -56,32 +63,37 @@ internal sealed class FinalOffer(
         _progressedAt = null;
         _awaitedSince = null;
         _pace = null;
+        _changes = 0;
         server.Returned = null;
     }
 
     /// <summary>Ends the offer, because the worker trains again.</summary>
     public void Withdraw() => Set(final: null, isFinal: false);
 
-    /// <summary>Offers the live weights as the final model, because a trainer may have loaded its best checkpoint.</summary>
+    /// <summary>Offers the live weights as the final model if they have changed, as when the program has loaded its best ones.</summary>
+    /// <exception cref="InvalidOperationException">The program has converted or freed its tensors.</exception>
     public void TakeLiveModel()
     {
-        if (!context.Options.HasToken || Offer is not { IsFinal: true })
+        if (!IsForRelay)
             return;
-        bool isOfferedAlready = server.Returned is not null || live.IsUnchanged();
+        bool isOfferedAlready = server.Returned is { } offered ? live.IsEqualTo(offered) : live.IsUnchanged();
         if (isOfferedAlready)
             return;
 
-        using IncomingPayload? spare = replica.TryRent();
+        using IncomingPayload? spare = _changes < MaxChanges ? replica.TryRent() : null;
         if (spare is null || !live.TryCopyTo(spare))
         {
             context.Log.OffersMergedModel();
             return;
         }
 
+        // No snapshot of the training has such a sequence number, so a download that is under way cannot mix the two.
         replica.History.CopyTo(spare.Memory);
-        spare.Memory.Sequence = ulong.MaxValue;
+        spare.Memory.Sequence = ulong.MaxValue - (ulong)_changes;
         spare.Memory.IsAnchor = false;
         server.Returned = spare.Memory.Lease();
+        _changes++;
+        _progressedAt = null;
     }
 
     /// <summary>Returns true while the saver must stay, so that the relay can download the mean; otherwise, false.</summary>
@@ -124,10 +136,7 @@ internal sealed class FinalOffer(
         if (_isInterrupted)
             return offer with { ContainedSteps = replica.History.SharedLedger(new Ledger()).StepsOfInterruptedMean, Revision = 1 };
 
-        // Each rank has two revisions: one for the mean, and a higher one for the weights from TakeLiveModel.
-        int revision = 2 * rank;
-        if (server.Returned is not null)
-            revision++;
-        return offer with { Final = final.Id, Revision = revision };
+        // The weights of a saver that has taken over supersede all those of its predecessor.
+        return offer with { Final = final.Id, Revision = rank * (MaxChanges + 1) + _changes };
     }
 }

@@ -21,6 +21,9 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
     /// <summary>The environment variable with which the launcher names the folder of the history.</summary>
     public const string Variable = "DPWA_HISTORY";
 
+    /// <summary>Below this fraction of its plan, a restarted run may begin again.</summary>
+    public const double MinKeptProgress = 0.05;
+
     private readonly Lock _gate = new();
     private FileStream? _lock;
     private CommandHistory? _history;
@@ -98,9 +101,9 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
         // The runtime would abort, and the launcher would report a crash instead of the user's mistake.
         AppDomain.CurrentDomain.UnhandledException += (_, unhandled) =>
         {
-            if (unhandled.ExceptionObject is not (DpwaConfigurationException or DpwaJoinException))
+            if (unhandled.ExceptionObject is not Exception error || !IsRefusal(error))
                 return;
-            StandardError.Instance.ProgramFailed($"{unhandled.ExceptionObject}");
+            StandardError.Instance.ProgramFailed(error is DpwaException ? $"{error}" : error.Message);
             Environment.Exit(1);
         };
     }
@@ -123,6 +126,19 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
             Store(_history!.WithTraining(number));
         }
     }
+
+    /// <summary>Notes the progress of a training, so that a later start of the command does not begin it again.</summary>
+    public void NoteProgress(byte number, double progress)
+    {
+        bool isKnown = _history!.Advanced is { } known && known.Number == number && known.Start == start;
+        if (isKnown || progress < MinKeptProgress)
+            return;
+        lock (_gate)
+            Store(_history with { Advanced = new AdvancedTraining(number, start) });
+    }
+
+    /// <summary>Returns true if an earlier start of the command has taken a training beyond <see cref="MinKeptProgress"/>.</summary>
+    public bool HadAdvanced(byte number) => _history?.Advanced is { } advanced && advanced.Number == number && advanced.Start != start;
 
     /// <summary>Notes the end of a training, which counts only if this program succeeds or begins another.</summary>
     /// <param name="nextNumber">The number of the training after it.</param>
@@ -147,6 +163,13 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
             Store(_history!.WithSuccess(next.Number, next.RemoteSaver) with { IsUnfinished = !next.HasEnded });
             _lock?.Dispose();
         }
+    }
+
+    /// <summary>Returns true for Dpwa's own exceptions, and for the standard ones with which it rejects a call.</summary>
+    private static bool IsRefusal(Exception error)
+    {
+        bool isFromDpwa = error.Source is "Dpwa" or "Dpwa.TorchSharp";
+        return error is DpwaException || (isFromDpwa && error is InvalidOperationException or ArgumentException);
     }
 
     private static LaunchedProgram? FromEnvironment()

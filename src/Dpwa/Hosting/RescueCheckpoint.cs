@@ -28,7 +28,7 @@ internal sealed class RescueCheckpoint(
     {
         get
         {
-            string cluster = _options.HasToken ? _options.Scope : "dpwa";
+            string cluster = _options.HasToken ? TrainingSeries.NameOnDisk(_options) : "dpwa";
             string name = Uri.EscapeDataString(context.Name);
             string number = heartbeats.Id.Number > 1 ? $"-{heartbeats.Id.Number}" : "";
             return start.RescueFolder is { } folder ? Path.Combine(folder, $"{cluster}-{name}{number}.safetensors") : null;

@@ -22,6 +22,9 @@ internal sealed record WorkerStart
     /// <summary>Whether this process left a run without a final merge and is now rejoining it.</summary>
     public bool IsRejoining { get; init; }
 
+    /// <summary>Whether this worker is the main process before the training. A replacement for rank 0 is not.</summary>
+    public bool StartsRun { get; init; }
+
     /// <inheritdoc cref="LateJoin.Saver"/>
     public string? LastSaver { get; init; }
 
@@ -69,7 +72,7 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
 
     public static TrainingSeries OfThisProcess { get; } = new(
         IsRestarted,
-        options => StateStore.OfRun(StateStore.Hash($"{options.Scope}\n{WorkingDirectory.OrEmpty}")))
+        options => StateStore.OfRun(StateStore.Hash($"{NameOnDisk(options)}\n{WorkingDirectory.OrEmpty}")))
     {
         RescueFolder = ".",
         TrialFolder = TrialMode.Folder,
@@ -80,6 +83,10 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
 
     /// <inheritdoc cref="WorkerStart.TrialFolder"/>
     public StateStore? TrialFolder { get; init; }
+
+    /// <summary>Returns the name of a run in this machine's files. It differs from that of a deleted run with the same name.</summary>
+    public static string NameOnDisk(DpwaOptions options) =>
+        Environment.GetEnvironmentVariable(WorkerReports.KeptRunVariable) is [_, ..] id ? $"{options.Scope}-{id}" : options.Scope;
 
     /// <summary>Returns how a new connection begins.</summary>
     public WorkerStart Next(DpwaOptions options, WorkerAddress self, DataShard shard)
@@ -92,6 +99,7 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
         program?.BeginOrExit(WorkerLog.Of(options));
         WorkerStart next = _next.GetValueOrDefault(Key(options, self)) ?? First(options, program);
         next = next with { Shard = shard, Store = store?.Invoke(options), RescueFolder = RescueFolder, Program = program };
+        next = next with { StartsRun = StartsRun(shard) };
         program?.BeginTraining(next.RunNumber);
 
         // Simulated workers have a series of their own, and neither a machine nor a launcher.
@@ -112,6 +120,12 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
 
     /// <summary>Without a fixed port or discovery, there is no way to tell whether the next connection is the same worker.</summary>
     private static bool IsAnonymous(DpwaOptions options, WorkerAddress self) => self.Port == 0 && options.Discovery is null;
+
+    private bool StartsRun(DataShard shard)
+    {
+        string? fromLauncher = this == OfThisProcess ? Environment.GetEnvironmentVariable(WorkerReports.StartsRunVariable) : null;
+        return shard.WorldSize == 1 || (fromLauncher is null ? shard.Rank == 0 : fromLauncher == "1");
+    }
 
     private LaunchedProgram? ProgramOf(DpwaOptions options, WorkerAddress self)
     {

@@ -42,7 +42,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     private readonly CallGuard _guard;
     private readonly WaitUntil _block;
     private bool _hasAskedForModel;
-    private bool _hasCheckedSuspension;
+    private bool _hasCheckedContinuation;
     private long? _waitingSince;
 
     /// <summary>Starts to listen for peers. The optional arguments replace the threads, runs and rank of this process.</summary>
@@ -200,7 +200,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (joined.Refusal is { } refusal)
             throw Refused(refusal);
         ThrowIfRejected();
-        ContinueSuspendedRun(joined);
+        CheckContinuation(joined);
         _hasAskedForModel = true;
         if (!joined.HasModel && !isOptional)
             Runtime.Log.NotBootstrapped(joined.Reason!);
@@ -226,7 +226,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (Enter(limit) is null)
             return null;
         ThrowIfRejected();
-        ContinueSuspendedRun(joined: default);
+        CheckContinuation(joined: default);
         Parts.Rejections.Enter();
         Parts.Watch.Begin();
         return Loop.Continues(Session.Watch);
@@ -247,11 +247,12 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         using CallGuard.Scope call = _guard.Enter();
         LeaveEndedRun();
         ThrowIfRejected();
-        ContinueSuspendedRun(joined: default);
+        CheckContinuation(joined: default);
         Parts.Rejections.Enter();
         _waitingSince = null;
         Reporter.Sent();
         Steps.UpdateSend(loss);
+        Parts.Start.Program?.NoteProgress(Parts.Heartbeats.Id.Number, Loop.Progress.Fraction ?? 0);
     }
 
     /// <summary>Ends a step.</summary>
@@ -303,6 +304,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (result is not null && Ended!.End.CutOffFrom is [_, ..] peers)
             throw Steps.Rescue.Save(peers);
         result?.TakeFinalModel = () => TryTakeFinalModel(Timeout.InfiniteTimeSpan);
+        result?.KeepFinalModel = Ended!.KeepFinalModel;
         return result;
     }
 
@@ -361,21 +363,29 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             Steps.Rescue.Restore();
     }
 
-    /// <summary>
-    /// Before the first step, throws if the run is suspended and this job may not continue it. Otherwise, the run goes on.
-    /// </summary>
-    private void ContinueSuspendedRun(in BootstrapResult joined)
+    /// <summary>Before the first step, throws if this job would begin a run again, or may not continue a suspended one.</summary>
+    private void CheckContinuation(in BootstrapResult joined)
     {
-        if (_hasCheckedSuspension)
+        if (_hasCheckedContinuation)
             return;
 
         bool hasModelOfPeer = joined.HasModel && joined.Peer != Relay.Name;
         string otherwise = joined.HasModel ? "continue from the relay's model" : "train from the beginning";
         if (!hasModelOfPeer && FindsRunSuspended() && Entry.Experiment.RefusalBySuspendedRun(origin: 0, otherwise) is { } refusal)
             throw Refused(refusal);
+        if (!joined.HasModel && WouldBeginAgain() && Entry.Experiment.RefusalByLostProgress() is { } reason)
+            throw Refused(reason);
 
-        _hasCheckedSuspension = true;
+        _hasCheckedContinuation = true;
         Parts.Relays?.ContinueRun();
+    }
+
+    /// <summary>Returns true if the run had made progress before this command was restarted, and neither it nor a peer has that.</summary>
+    private bool WouldBeginAgain()
+    {
+        if (Parts.Start.Program?.HadAdvanced(Parts.Heartbeats.Id.Number) is not true || Parts.History.ContainedSteps > 0)
+            return false;
+        return !Parts.Heartbeats.View.Alive.Any(peer => peer.HasStepped);
     }
 
     /// <summary>Returns true if this process belongs to a run that is suspended, and no peer continues it; otherwise, false.</summary>

@@ -50,6 +50,12 @@ internal static class WorkerReports
     /// <summary>The environment variable with the time at which the launcher has started the process, in Unix milliseconds.</summary>
     public const string StartVariable = "DPWA_STARTED_AT";
 
+    /// <summary>The environment variable that is 1 in the worker that starts the run, and 0 in all others.</summary>
+    public const string StartsRunVariable = "DPWA_STARTS_RUN";
+
+    /// <summary>The environment variable with the <see cref="Ranks.RankAnswer.RunId"/>, if a relay keeps the run.</summary>
+    public const string KeptRunVariable = "DPWA_KEPT_RUN";
+
     private const string Summaries = "summaries";
 
     /// <summary>The folder of the launcher that has started this process, or null.</summary>
@@ -64,6 +70,9 @@ internal static class WorkerReports
     /// <summary>Returns true if the run of a worker with the mark <see cref="WorkerMark.Ended"/> was stopped; otherwise, false.</summary>
     public static bool WasStopped(this StateStore reports, string worker) =>
         reports.Read(NameOf(worker, WorkerMark.Ended)) == nameof(RunOutcome.Stopped);
+
+    /// <summary>Returns true if a worker knows of a confirmed save; otherwise, false.</summary>
+    public static bool IsModelSaved(this StateStore reports, string worker) => reports.Read(NameOf(worker, WorkerMark.Saves)) is [_, ..];
 
     public static string PathOf(this StateStore reports, string worker, WorkerMark mark) => reports.PathOf(NameOf(worker, mark));
 
@@ -90,7 +99,7 @@ internal static class WorkerReports
         else
             reports.Unmark(worker, WorkerMark.Unfinished);
         if (result.CompletesRun)
-            reports.Mark(worker, WorkerMark.Saves);
+            reports.TryWrite(NameOf(worker, WorkerMark.Saves), summary.SavedTo ?? "");
         else
             reports.Unmark(worker, WorkerMark.Saves);
         return reports.Child(Summaries).TryWrite($"{run:x8}.{priority}.{StateStore.Hash(worker)}", text);

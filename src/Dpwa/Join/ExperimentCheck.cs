@@ -117,6 +117,16 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
             + $"If only another machine has the checkpoint, start that one first{anew}{WithoutLauncher}";
     }
 
+    /// <summary>Returns why this worker must not begin a run again whose model it has not got; null if it may.</summary>
+    public string? RefusalByLostProgress()
+    {
+        if (!IsStrict)
+            return null;
+        return "that run has already made progress, but no peer or relay has its model, and the program has loaded no checkpoint. "
+            + "To continue, let the program resume from its last checkpoint. If only another machine has that, start that one first. "
+            + "To train again from the beginning, which may overwrite the run's files, add --continue-anyway";
+    }
+
     /// <summary>Continues a run with these fingerprints, and warns of any differences.</summary>
     /// <remarks>A user who chooses to continue with differences redefines the run, unless it has live workers.</remarks>
     public void Accept(Fingerprint[] run, bool isLive)

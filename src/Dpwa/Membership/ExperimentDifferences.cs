@@ -4,15 +4,32 @@ namespace Dpwa.Membership;
 /// <remarks>Only the fingerprints that both sides have are compared. Both sides reach the same verdict.</remarks>
 internal sealed class ExperimentDifferences
 {
+    /// <summary>A program may round what it derives from its batch size, as YOLO does with its accumulation.</summary>
+    private const double MaxRatioPerBatchRatio = 2;
+
+    /// <summary>The settings travel in single precision.</summary>
+    private const double Rounding = 1e-5;
+
     private readonly List<(Fingerprint Own, string Text)> _all = [];
+
+    /// <summary>The factor by which the batches differ.</summary>
+    private readonly double _batchRatio = 1;
+
+    /// <summary>The largest factor by which a learning rate or a weight decay differs.</summary>
+    private readonly double _rateRatio = 1;
 
     public ExperimentDifferences(Fingerprint[] own, Fingerprint[] theirs)
     {
         foreach (Fingerprint mine in own)
         {
             Fingerprint? other = Array.Find(theirs, one => one.Key == mine.Key);
-            string? text = other is null ? null : mine.DifferenceFrom(other);
-            if (text is not null && !RepeatsEarlierDifference(mine))
+            if (other is null || mine.DifferenceFrom(other) is not { } text)
+                continue;
+            if (mine.Kind == FingerprintKind.Batch)
+                _batchRatio = Math.Max(_batchRatio, mine.RatioTo(other));
+            if (mine.Kind is FingerprintKind.LearningRate or FingerprintKind.WeightDecay)
+                _rateRatio = Math.Max(_rateRatio, mine.RatioTo(other));
+            if (!RepeatsEarlierDifference(mine))
                 _all.Add((mine, text));
         }
     }
@@ -27,8 +44,9 @@ internal sealed class ExperimentDifferences
         if (Has(FingerprintKind.Setting))
             return true;
 
-        // Workers may use different batch sizes, and a program may derive its learning rate from its batch size.
-        if (Has(FingerprintKind.LearningRate) && !Has(FingerprintKind.Batch))
+        // Workers may use different batch sizes, and a program may derive its learning rate and its weight decay from its batch size.
+        double allowedRatio = Has(FingerprintKind.Batch) ? MaxRatioPerBatchRatio * _batchRatio * (1 + Rounding) : 1;
+        if (_rateRatio > allowedRatio)
             return true;
 
         // A user who lists the workers may want each to have layers of its own. In a later training, the frozen weights may be

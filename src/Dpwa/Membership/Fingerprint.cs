@@ -16,8 +16,10 @@ internal enum FingerprintKind
     /// <summary>Another initial setting of the optimizer, or one of Dpwa's.</summary>
     Setting,
 
-    /// <summary>The batch size and the accumulation. They may differ, and then excuse another learning rate.</summary>
+    /// <summary>The samples and the batches of a step. They may differ, and then excuse another learning rate or weight decay.</summary>
     Batch,
+
+    WeightDecay,
 }
 
 /// <summary>A sample of something that defines an experiment. Workers compare those with the same kind and name.</summary>
@@ -73,6 +75,18 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
             return null;
         return $"its {name} ({Format(Values)} instead of {Format(run.Values)})";
     }
+
+    /// <summary>Returns the factor, at least 1, by which the two differ at most. It is infinite if only one of them has a value.</summary>
+    public double RatioTo(Fingerprint other)
+    {
+        if (Kind == FingerprintKind.Batch && Values is [var samples, var batches] && other.Values is [var theirSamples, var theirBatches])
+            return Math.Max(Ratio(samples, theirSamples), Ratio(samples / batches, theirSamples / theirBatches));
+        if (Values.Length != other.Values.Length)
+            return double.PositiveInfinity;
+        return Values.Zip(other.Values, Ratio).DefaultIfEmpty(1).Max();
+    }
+
+    private static double Ratio(float one, float other) => one == other ? 1 : Math.Max(Math.Abs(one / other), Math.Abs(other / one));
 
     private static bool IsClose(float one, float other) =>
         Math.Abs(one - other) <= SettingTolerance * Math.Max(Math.Abs(one), Math.Abs(other));

@@ -199,11 +199,15 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     public bool IsUnchanged()
     {
         using Snapshot? returned = replica.LeaseNewest();
-        if (returned is null)
-            return false;
+        return returned is not null && IsEqualTo(returned);
+    }
+
+    /// <summary>Returns true if the model has the same bytes as a snapshot; otherwise, false.</summary>
+    public bool IsEqualTo(Snapshot snapshot)
+    {
         try
         {
-            return AllPieces(piece => piece.In(model).SequenceEqual(piece.In(returned)));
+            return AllPieces(piece => piece.In(model).SequenceEqual(piece.In(snapshot)));
         }
         catch (InvalidOperationException)
         {

@@ -107,8 +107,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         34,
         LogLevel.Warning,
-        "These buffers are not averaged, so each worker keeps its own values: {Names}. By default, only running means and variances are "
-            + "averaged. To average a learned buffer such as a codebook, name it in {Include}: [\"*\", \"{Example}\"].")]
+        "These buffers changed during training, but are not averaged, so each worker keeps its own values: {Names}. To average a learned "
+            + "buffer such as a codebook, name it in {Include}: [\"*\", \"{Example}\"].")]
     public static partial void OwnBuffers(this ILogger logger, string names, string include, string example);
 
     [LoggerMessage(
@@ -232,6 +232,13 @@ internal static partial class LogMessages
             + "updates arrive late. More bandwidth does not help. Use larger batches or gradient accumulation, or a relay that lies "
             + "between the workers.")]
     public static partial void PeersAreFarAway(this ILogger logger, double milliseconds, double steps);
+
+    [LoggerMessage(
+        300,
+        LogLevel.Warning,
+        "The learning rate schedule ends at {Percent:0} % of the run. From there on, the rate stays near zero or rises again. Give the "
+            + "schedule and the run the same length.")]
+    public static partial void ScheduleEndsEarly(this ILogger logger, double percent);
 
     [LoggerMessage(292, LogLevel.Error, "{Why}")]
     public static partial void ProgramFailed(this ILogger logger, string why);
@@ -716,7 +723,7 @@ internal static partial class LogMessages
     [LoggerMessage(194, LogLevel.Error, "The relay cannot keep the model, but goes on forwarding. {Why}")]
     public static partial void CannotKeepModel(this ILogger logger, string why);
 
-    [LoggerMessage(195, LogLevel.Warning, "The weights that the trainer has loaded at the end cannot be pulled, only the merged ones.")]
+    [LoggerMessage(195, LogLevel.Warning, "The weights have changed since the final merge, but 'dpwa pull' gets the earlier ones.")]
     public static partial void OffersMergedModel(this ILogger logger);
 
     [LoggerMessage(196, LogLevel.Information, "The relay's copy has missed updates, so it will be refreshed within {Seconds:0} s.")]

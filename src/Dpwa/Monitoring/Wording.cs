@@ -20,7 +20,7 @@ internal sealed record Wording
         ScaleLearningRate = "ScaleLearningRate",
         CausesOfOtherData = "a shuffle or split without a seed (such as new Random(), or shuffle: true in a reader of the TorchSharp "
             + "examples), or different or unsorted files",
-        AdviceOnDataSize = "",
+        AdviceOnDataSize = ". Compare the files of both machines, since one may be missing or damaged",
         AdviceOnEmptyModel = " The constructor of a TorchSharp module must call RegisterComponents() at its end.",
         HarmlessDataChange = "only the order of the data has changed",
     };
@@ -38,8 +38,8 @@ internal sealed record Wording
         ScaleLearningRate = "scale_lr",
         CausesOfOtherData = "today's date in a chat template (harmless), packing or map() with another number of CPUs, the order of a "
             + "Python set (use the same PYTHONHASHSEED everywhere), a split or shuffle without a seed, or different or unsorted files",
-        AdviceOnDataSize = ". If the program packs its samples, use the same number of processes (num_proc or dataset_num_proc) on all "
-            + "machines, and a fixed date in the chat template",
+        AdviceOnDataSize = ". Compare the files of both machines, since one may be missing or damaged. If the program packs text, also "
+            + "use the same num_proc and a fixed date in the chat template",
         AdviceOnEmptyModel = "",
         HarmlessDataChange = "only a date in a chat template or the packing has changed",
     };

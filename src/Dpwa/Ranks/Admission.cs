@@ -44,6 +44,9 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
     /// <summary>Returns <see cref="Calls.Saved"/>.</summary>
     public Func<ModelOffer?> Saved { get; set; } = static () => null;
 
+    /// <summary>Returns the <see cref="RankAnswer.RunId"/>. It may read a file.</summary>
+    public Func<ulong> RunId { get; set; } = static () => 0;
+
     /// <summary>Returns the name of another run that is live on the same relay, or null.</summary>
     public Func<string?> Occupant { get; set; } = static () => null;
 
@@ -135,7 +138,8 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
             Interrupted?.Invoke();
         bool hasModel = Saved() is { Run: > 0 };
         answer = answer with { HasStarted = answer.HasStarted || hasModel || running.Count > 0, IsGathering = IsGathering };
-        return call.AnswerAsync(answer with { HasModel = hasModel });
+        bool asksToJoin = request is { Action: RankAction.Probe, HasExited: false };
+        return call.AnswerAsync(answer with { HasModel = hasModel, RunId = asksToJoin ? RunId() : 0 });
     }
 
     /// <summary>Answers a tool that lists or stops the machines. That changes neither the leases nor the state of the run.</summary>

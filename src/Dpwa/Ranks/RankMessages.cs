@@ -124,6 +124,9 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
     /// <summary>Whether the sender is a relay that keeps a model, so that a worker must not start from scratch.</summary>
     public bool HasModel { get; init; }
 
+    /// <summary>The random number under which a relay keeps the run; 0 if it does not, or the request was no probe.</summary>
+    public ulong RunId { get; init; }
+
     /// <summary>With <see cref="RankVerdict.Occupied"/>, the name of the other run.</summary>
     public string Occupant { get; init; } = "";
 
@@ -144,6 +147,7 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
         HasStarted = HasStarted,
         IsGathering = IsGathering,
         HasModel = HasModel,
+        RunId = RunId,
         Occupant = Occupant,
         Held = { Held },
         StoppedBy = StoppedBy ?? "",
@@ -158,6 +162,7 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
             HasStarted = fields.HasStarted,
             IsGathering = fields.IsGathering,
             HasModel = fields.HasModel,
+            RunId = fields.RunId,
             Occupant = Untrusted.Text(fields.Occupant),
             Held = [.. fields.Held],
             StoppedBy = fields.StoppedBy is "" ? null : Untrusted.Text(fields.StoppedBy),

@@ -87,8 +87,8 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
         string line = $"{scaling.WorldSize} workers {DescribeWork()}.";
         if (HasToken)
         {
-            // The first line has named this machine's workers as soon as they had their ranks.
-            context.Log.Plan(LogLevel.Debug, $"Up to {line}");
+            // The line with this machine's workers has named the logs.
+            context.Log.Plan(LogLevel.Information, $"Up to {line}");
             return;
         }
 

@@ -32,7 +32,8 @@ public sealed class WatchingTests : CommandTest
         Command table = await RunAsync("status");
         Assert.StartsWith("worker", table.Output.All[0]);
         Assert.Contains(table.Output.All, line => line.StartsWith("w1      running", StringComparison.Ordinal));
-        Assert.StartsWith("2 of 2 workers running, consensus distance ", table.Output.All[^1]);
+        Assert.Contains(table.Output.All, line => line.StartsWith("2 of 2 workers running, consensus distance ", StringComparison.Ordinal));
+        Assert.StartsWith("consensus distance  how far", table.Output.All[^1]);
 
         JsonElement check = await JsonAsync("check", "--running");
         Assert.Equal(["w1 to w2", "w2 to w1"], check.GetProperty("links").EnumerateArray().Select(link =>

@@ -78,14 +78,14 @@ public sealed class InviteTests : TokenTest
         Assert.Contains("pass --workers", (await DpwaAsync("token", "relay.example.com")).ErrorText);
         Assert.Contains("the token does not belong to the run", (await RunAsync("stranger", "--join", NewToken())).ErrorText);
         await using DpwaProcess second = Start("second", "--join", Folder.Write("token.txt", $"{token}\n"));
-        await second.Output.FirstAsync(line => line.Contains("This machine runs w2 (1 of 3 workers)."));
+        await second.Output.FirstAsync(line => line.Contains("This machine runs w2."));
         Dictionary<string, string> variables = new(Home("third")) { ["DPWA_TOKEN"] = token };
         Command byVariable = await Command.RunAsync(Folder.Location, variables, "run", "--logs", "third", "--join", "--", "env");
         Assert.Contains("DPWA_NAME=w3", byVariable.OutputText);
         Assert.Contains("DPWA_STARTS_RUN=0", byVariable.OutputText);
         Assert.DoesNotContain(token, byVariable.OutputText);
         Assert.Contains("w2 is still running", (await RunAsync("fourth", "--join", token, "--names", "w2", "--wait", "0")).ErrorText);
-        Assert.Contains("This machine rejoins as w3 (1 of 3 workers).", (await RunAsync("third", "--join", token)).OutputText);
+        Assert.Contains("This machine rejoins as w3.", (await RunAsync("third", "--join", token)).OutputText);
         Assert.Contains("DPWA_NAME=w3", File.ReadLines(Folder["third/w3.log"]));
     }
 

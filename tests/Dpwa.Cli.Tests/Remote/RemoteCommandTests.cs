@@ -10,7 +10,7 @@ public sealed class RemoteCommandTests : TokenTest
     [InlineData("status --run a", "DPWA_TOKEN")]
     [InlineData("status TOKEN --config dpwa.yaml", "--config cannot be combined")]
     [InlineData("top TOKEN", "Check that 'dpwa relay' or a worker runs there")]
-    [InlineData("stop TOKEN", "require --all")]
+    [InlineData("stop TOKEN", "add --all")]
     [InlineData("stop --all", "DPWA_TOKEN")]
     [InlineData("stop --all TOKEN --grace 1", "cannot be combined with --all")]
     public async Task A_usage_error_suggests_a_fix_and_does_not_show_the_token(string arguments, string message)

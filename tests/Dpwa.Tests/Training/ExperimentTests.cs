@@ -317,6 +317,29 @@ public sealed class ExperimentTests
         Assert.Equal(areIncompatible, new ExperimentDifferences(second, first).AreIncompatible(hasToken, training));
     }
 
+    [Theory]
+    [InlineData(64, 4, 1.01f, true)]
+    [InlineData(72, 3, 1.125f, false)]
+    [InlineData(128, 4, 4f, false)]
+    [InlineData(128, 4, 4.1f, true)]
+    [InlineData(128, 4, 0.25f, false)]
+    [InlineData(64, 1, 8f, false)]
+    [InlineData(64, 1, 10f, true)]
+    [InlineData(128, 4, 0f, true)]
+    public void A_rate_or_a_decay_may_differ_by_twice_the_ratio_of_the_batches(int samples, int batches, float factor, bool isOther)
+    {
+        var usualBatch = new Fingerprint(FingerprintKind.Batch, "batch", [64, 4]);
+        var otherBatch = new Fingerprint(FingerprintKind.Batch, "batch", [samples, batches]);
+        foreach (FingerprintKind kind in new[] { FingerprintKind.LearningRate, FingerprintKind.WeightDecay })
+        {
+            Fingerprint[] first = [usualBatch, new(kind, "default", [0.1f]), new(kind, "by group", [0.1f])];
+            Fingerprint[] second = [otherBatch, new(kind, "default", [0.1001f]), new(kind, "by group", [0.1f * factor])];
+
+            Assert.Equal(isOther, new ExperimentDifferences(first, second).AreIncompatible(hasToken: true, training: 1));
+            Assert.Equal(isOther, new ExperimentDifferences(second, first).AreIncompatible(hasToken: true, training: 1));
+        }
+    }
+
     /// <summary>With a token, all workers are behind NAT, and meet through the relay.</summary>
     private static RelayedFleet NewFleet(int workers, string method = "sparse", bool hasToken = false) =>
         new(workers, method, isBehindNat: hasToken) { HasToken = hasToken, Steps = 100 };

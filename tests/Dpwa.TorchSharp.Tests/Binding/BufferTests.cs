@@ -20,9 +20,21 @@ public sealed class BufferTests
         Assert.Equal((2, 2), (Value(mine, "running_mean"), Value(theirs, "running_mean")));
         foreach (string name in new[] { "mask", "bank", "queue", "teacher_weight", "running_means" })
             Assert.Equal((1, 3), (Value(mine, name), Value(theirs, name)));
-        Assert.Collection(
-            pair.Log, line => line.AssertIs(nameof(LogMessages.OwnBuffers), ("Names", "mask, bank, queue, teacher_weight, running_means")),
-            line => line.AssertIs(nameof(LogMessages.HasOtherFrozenTensors)));
+        Assert.Single(pair.Log).AssertIs(nameof(LogMessages.HasOtherFrozenTensors));
+    }
+
+    [Fact]
+    public void A_buffer_is_named_once_it_changes()
+    {
+        using Bag mine = WithBuffers(1), theirs = WithBuffers(1);
+        using var pair = new Pair(mine, theirs);
+        pair.Average();
+        Assert.Empty(pair.Log);
+
+        mine.get_buffer("bank")!.fill_(2);
+        pair.Merge();
+
+        Assert.Single(pair.Log).AssertIs(nameof(LogMessages.OwnBuffers), ("Names", "bank"));
     }
 
     [Theory]
@@ -40,7 +52,7 @@ public sealed class BufferTests
         Assert.Equal(isAveraged ? 2 : 1, Value(one, "codes"));
         Assert.Equal(
             isAveraged, pair.Mine.Connection.ParameterSet!.Layout.Tensors.Any(t => t is { Name: "vq.codes", Role: TensorRole.Statistic }));
-        Assert.Equal(isAveraged ? 0 : 1, pair.Log.Count);
+        Assert.Empty(pair.Log);
     }
 
     [Theory]

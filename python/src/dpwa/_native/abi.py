@@ -17,9 +17,10 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 26
+ABI = 27
 BUFFERS = 16
 SLOPE_LAG = 8
+SCHEDULE_SAMPLES = 500
 OK = 0
 PENDING = 1
 CONFIGURATION = 2
@@ -35,6 +36,7 @@ MOVING_AVERAGE = 5
 OWN = 0
 EXCHANGED = 1
 FROZEN = 2
+OWN_BUFFER = 3
 AVERAGED = 0
 SKIPPED = 1
 NO_PEER = 2
@@ -76,6 +78,7 @@ FROZEN_WEIGHTS = 0
 LEARNING_RATE = 1
 SETTING = 2
 BATCH = 3
+WEIGHT_DECAY = 4
 NO_MODEL = 0
 WHOLE_MODEL = 1
 STALE_AVERAGES = 2
@@ -446,6 +449,7 @@ FUNCTIONS: Any = {
             POINTER(c_double),
         ],
     ),
+    "dpwa_schedule_end": (c_int32, [c_double, POINTER(c_double), c_int32, POINTER(c_double)]),
     "dpwa_scale_betas": (c_int32, [POINTER(Scale), POINTER(c_double)]),
     "dpwa_set_fingerprints": (c_int32, [c_int64, POINTER(Fingerprint), c_int32]),
     "dpwa_find_run": (c_int32, [c_int64, POINTER(c_int32)]),

@@ -29,6 +29,9 @@ class MergedWorker(Protocol):
     def take_final_model(self) -> None:
         """Computes the final model in place of a saver that has failed."""
 
+    def keep_final_model(self) -> None:
+        """Makes the saver's current weights the final model for the relay and the rescue file."""
+
 
 class MergeState(NamedTuple):
     """What the engine currently knows about a final merge."""
@@ -40,6 +43,7 @@ class MergeState(NamedTuple):
     model_id: int  #: the random number by which all workers know the final model
     has_final_model: bool
     has_stale_averages: bool  #: whether its moving averages must make up for a pause
+    needs_live_model: bool  #: whether the relay or the rescue file needs its current weights
     summary: dict[str, Any]  #: the fields of ``RunSummary``
 
 
@@ -63,6 +67,7 @@ class MergeCore(NamedTuple):
         temporary = None
         try:
             merge.take_final_model()
+            merge.keep_final_model()
             temporary = merge.temporary_for(path)
             os.makedirs(os.path.dirname(temporary), exist_ok=True)
             write(temporary)
@@ -87,6 +92,7 @@ class MergeCore(NamedTuple):
             return None
         try:
             merge.take_final_model()
+            merge.keep_final_model()
             return merge.confirm(write() or "", None)
         except BaseException:
             merge.fail()
@@ -140,6 +146,14 @@ class Merge:
         """
         if not self.read().has_final_model and self._worker.ranks == 1:
             self._worker.take_final_model()
+
+    def keep_final_model(self) -> None:
+        """Shows the engine the weights, which the program may have changed since the merge.
+
+        In an island, only the collective merge does that.
+        """
+        if self.read().needs_live_model and self._worker.ranks == 1:
+            self._worker.keep_final_model()
 
     def temporary_for(self, path: str) -> str:
         return self._path(engine.load().dpwa_temporary_path, os.fsencode(path))

@@ -18,14 +18,18 @@ def require_joined(remedy: str) -> None:
     Call it once per training, just before the first step. Until then, the program's callbacks may
     still create an adapter themselves.
     """
+    if trains_outside_run():
+        raise ConfigurationError(NOT_JOINED.format(remedy=remedy))
+
+
+def trains_outside_run() -> bool:
+    """Returns whether an optimizer step now would be one that should have joined the run."""
     if has_training_worker() or os.environ.get("DPWA_REQUIRE_JOIN") == "0":
-        return
+        return False
     if nesting.is_nested():
-        return  # the outer trainer may not have created its worker yet
+        return False  # the outer trainer may not have created its worker yet
     if identity.rank_in_island() > 0:
-        return  # only rank 0 of an island has a worker
+        return False  # only rank 0 of an island has a worker
     # After its run, a script may train something else on purpose, such as a linear probe. In a
     # notebook, it is more likely that the user has created the Trainer again, and forgotten Dpwa.
-    if identity.current_training() and not notebook.has_entered():
-        return
-    raise ConfigurationError(NOT_JOINED.format(remedy=remedy))
+    return identity.current_training() is None or notebook.has_entered()

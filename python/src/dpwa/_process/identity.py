@@ -42,6 +42,7 @@ class CurrentTraining(Protocol):
 _training: CurrentTraining | None = None
 _is_island: bool | None = None  #: the choice made in init(), or None to detect it
 _acts_as_main = False  #: set within acting_as_main()
+_is_muted = False  #: set by mute()
 
 
 class WorkerInfo(NamedTuple):
@@ -104,7 +105,7 @@ def is_main_process() -> bool:
     island, only the island's rank 0 can be the main process.
     """
     if _training and not _acts_as_main:
-        return _training.is_main
+        return _training.is_main and not _is_muted
     return is_main_worker() and rank_in_island() == 0
 
 
@@ -113,7 +114,7 @@ def is_main_worker(info: WorkerInfo | None = None) -> bool:
     if _acts_as_main:
         return True
     if _training:
-        return _training.is_main_worker
+        return _training.is_main_worker and not _is_muted
     return starts_run(info or worker_info())
 
 
@@ -127,6 +128,12 @@ def acting_as_main() -> Iterator[None]:
         yield
     finally:
         _acts_as_main = before
+
+
+def mute(is_muted: bool) -> None:
+    """Hides the role of the main process from the script, or shows it again."""
+    global _is_muted
+    _is_muted = is_muted
 
 
 def is_acting_as_main() -> bool:

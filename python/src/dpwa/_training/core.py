@@ -322,6 +322,8 @@ class TrainingCore:
         if self.stage is Stage.TRAINING:
             self.boundaries.stepped(optimizer)
             return
+        if self.on_next_training:
+            return  # an unchanged script cannot know of the end, and only passes its last epochs
         if optimizer is self.recipe.optimizers[-1] and self.rates.frozen_steps == USUAL_LATE_STEPS:
             LOGGER.warning(
                 "optimizer.step() is still being called after the final merge, and these steps "
@@ -434,6 +436,8 @@ class TrainingCore:
                 100 * self.position.progress,
             )
         result = self.merge()
+        if self.stage is Stage.MERGED:
+            result.core.collective.keep_final_model()
         self._release()
         return result
 

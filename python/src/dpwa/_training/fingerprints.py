@@ -25,7 +25,7 @@ MATRICES = 8
 # The other settings, such as eps, fused and the class of an Adam, often depend on the device.
 SETTINGS = {
     "lr": (abi.LEARNING_RATE, "learning rate"),
-    "weight_decay": (abi.SETTING, "weight decay"),
+    "weight_decay": (abi.WEIGHT_DECAY, "weight decay"),
     "betas": (abi.SETTING, "betas"),
     "momentum": (abi.SETTING, "momentum"),
 }

@@ -44,6 +44,7 @@ class Selection(NamedTuple):
 
     exchanged: list[str]  #: in the order in which ``Range.tensor`` counts them
     frozen: list[str]  #: left out because they are frozen
+    own_buffers: list[str]  #: left out because they are buffers
 
 
 class WorkerHandle:
@@ -100,6 +101,7 @@ class WorkerHandle:
         return Selection(
             exchanged=[one.name for one, use in zip(tensors, uses) if use == abi.EXCHANGED],
             frozen=[one.name for one, use in zip(tensors, uses) if use == abi.FROZEN],
+            own_buffers=[one.name for one, use in zip(tensors, uses) if use == abi.OWN_BUFFER],
         )
 
     def notify(self, function: Callable[..., int], *arguments: object) -> None:

@@ -1,7 +1,7 @@
 """Detects changes to a PyTorch model that are not optimizer steps.
 
-The engine would take loaded weights for a training step, so ``LoadHooks`` reports them. A frozen
-parameter is not averaged, so ``FrozenWatch`` finds those that the program changes nevertheless.
+The engine would take loaded weights for a training step, so ``LoadHooks`` reports them. Frozen
+parameters and most buffers are not averaged, so ``FrozenWatch`` finds those that change.
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ from typing import Any, Callable, NamedTuple
 import torch
 
 from .._frameworks import torch_internals
-from ._names import named_parameters
 from ._shards import has_plain_memory
 
 SAMPLES = 64
@@ -99,13 +98,19 @@ class LoadHooks:
 
 
 class FrozenWatch:
-    """Samples frozen parameters at steps 1, 2, 4, 8 and so on.
+    """Samples tensors that should be constant at steps 1, 2, 4, 8 and so on.
 
     Version counters would miss changes made through ``.data``.
+
+    Args:
+        tensors: Returns the model's present tensors of that kind, with their names.
+        names: The names of those to watch.
     """
 
-    def __init__(self, net: torch.nn.Module, names: Iterable[str]) -> None:
-        self._net = net
+    def __init__(
+        self, tensors: Callable[[], Iterable[tuple[str, torch.Tensor]]], names: Iterable[str]
+    ) -> None:
+        self._tensors = tensors
         self._names = set(names)
         self._steps = 0
         self._samples: dict[str, Sample | None] = {}
@@ -118,7 +123,7 @@ class FrozenWatch:
         return []
 
     def changed(self) -> list[str]:
-        """Returns the names of the parameters that changed since the last check.
+        """Returns the names of the tensors that changed since the last check.
 
         Checking stops after the first change.
         """
@@ -126,9 +131,9 @@ class FrozenWatch:
             return []
         old = self._samples
         self._samples = {
-            name: sample_of(parameter)
-            for name, parameter in named_parameters(self._net)
-            if name in self._names and not parameter.requires_grad
+            name: sample_of(tensor)
+            for name, tensor in self._tensors()
+            if name in self._names and not tensor.requires_grad
         }
         changed = [name for name, new in self._samples.items() if _has_changed(old.get(name), new)]
         if changed or not self._samples:

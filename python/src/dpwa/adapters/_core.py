@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import weakref
 from collections.abc import Sequence
 from typing import Callable, SupportsFloat, TypeVar
@@ -18,7 +19,7 @@ from ._async_staging import AsyncStaging
 from ._changes import FrozenWatch, LoadHooks, is_power_of_two
 from ._exchanged import ExchangedTensors
 from ._model import ModelParts, TorchModel
-from ._names import named_parameters, plain_name
+from ._names import named_buffers, named_parameters
 from ._shards import shard_of
 from ._staging import Staging
 from ._warnings import ModelWarnings, Problem, warn_of_all_reduce
@@ -58,7 +59,14 @@ class TorchCore(WorkerCore):
 
         tensors = self.tensors()
         averaged = [tensors[name] for name in self._selection.exchanged]
-        self._frozen = FrozenWatch(self.net, self._selection.frozen)
+        self._watches = {
+            Problem.FrozenParametersChange: FrozenWatch(
+                functools.partial(named_parameters, self.net), self._selection.frozen
+            ),
+            Problem.OwnBuffers: FrozenWatch(
+                functools.partial(named_buffers, self.net), self._selection.own_buffers
+            ),
+        }
         self._load_hooks = LoadHooks(self.net, averaged, weakref.WeakMethod(self._report_load))
         self._remove_hooks = weakref.finalize(self, self._load_hooks.remove)
         self.weights_loaded()
@@ -80,9 +88,7 @@ class TorchCore(WorkerCore):
         It omits those that the user has left out with a pattern.
         """
         buffers = {
-            plain_name(self.net, name): buffer
-            for name, buffer in self.net.named_buffers()
-            if buffer.is_floating_point()
+            name: buffer for name, buffer in named_buffers(self.net) if buffer.is_floating_point()
         }
         frozen = {name: one for name, one in named_parameters(self.net) if not one.requires_grad}
         averaged = {*self._selection.exchanged, *self.averages.names}
@@ -113,13 +119,13 @@ class TorchCore(WorkerCore):
     ) -> abi.StepState:
         self._count_step()
         state = super().step(loss, consumed, counted, tokens)
-        self._warnings.report(Problem.FrozenParametersChange, self._frozen.step())
+        self._watch_step()
         return state
 
     def update_send(self, loss: SupportsFloat | None) -> None:
         self._count_step()
         super().update_send(loss)
-        self._warnings.report(Problem.FrozenParametersChange, self._frozen.step())
+        self._watch_step()
 
     def read_loss(self, loss: SupportsFloat | None, ends_step: bool) -> float:
         if not self._async_staging.is_active:
@@ -133,13 +139,19 @@ class TorchCore(WorkerCore):
 
     def weights_loaded(self) -> None:
         self._load_hooks.take()
-        self._frozen.forget()
+        self._forget_samples()
         self._exchanged.scan()
         super().weights_loaded()
 
     def final_merge(self, wait: float | None, leaving: bool) -> MergeCore:
         self._catch_up_with_model()
         return super().final_merge(wait, leaving)
+
+    def keep_final_model(self) -> None:
+        was_released = not self.exchanged
+        super().keep_final_model()
+        if was_released:
+            self.release_model()
 
     def _use_final_model(self, function: Callable[..., int]) -> None:
         # The tensors were released after the merge, and the script may have changed them since.
@@ -162,7 +174,16 @@ class TorchCore(WorkerCore):
     def _catch_up_with_model(self) -> None:
         self._report_load()
         self._exchanged.scan()
-        self._warnings.report(Problem.FrozenParametersChange, self._frozen.changed())
+        for problem, watch in self._watches.items():
+            self._warnings.report(problem, watch.changed())
+
+    def _watch_step(self) -> None:
+        for problem, watch in self._watches.items():
+            self._warnings.report(problem, watch.step())
+
+    def _forget_samples(self) -> None:
+        for watch in self._watches.values():
+            watch.forget()
 
     def _report_load(self) -> None:
         has_loaded = self._load_hooks.take()

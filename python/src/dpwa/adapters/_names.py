@@ -108,3 +108,8 @@ def _wrapped_key(module: torch.nn.Module) -> str | None:
     if isinstance(module, WRAPPERS):
         return "module"
     return next((key for key in WRAPPED_MODULE_KEYS if key in own_modules(module)), None)
+
+
+def named_buffers(net: torch.nn.Module) -> list[tuple[str, torch.Tensor]]:
+    """Returns the buffers of a model, with the names that they have without its wrappers."""
+    return [(plain_name(net, name), buffer) for name, buffer in net.named_buffers()]

@@ -33,6 +33,11 @@ class Problem(enum.Enum):
         "them (for example, for an EMA), pass include_frozen=True. To keep them local and "
         "silence this warning, add them to `exclude`."
     )
+    OwnBuffers = (
+        "These buffers changed during training, but are not averaged, so each worker keeps its own "
+        "values: %s. To average a learned buffer such as a codebook, name it in `include`, as in "
+        '["*", "codebook"].'
+    )
     OptimizerKeepsWeights = (
         "The optimizer keeps a copy of the weights, which Dpwa does not average: %s. If it pulls "
         "the model towards that copy, as schedule-free optimizers do, it gradually undoes the "

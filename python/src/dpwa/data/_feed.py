@@ -8,6 +8,7 @@ from typing import Any
 
 from .._native import abi
 from .._native.abi import Plan
+from .._native.engine import ConfigurationError
 from .._native.log import LOGGER
 from .._process.identity import WorkerInfo
 from ..islands._group import current_island
@@ -203,6 +204,19 @@ class Feed:
             world_size, saved_data, needs_position=is_resumed or steps is None
         )
         self._drawn_share = self.share if chooses else None
+        if chooses and world_size > 1:
+            self._require_no_repeated_stream()
+
+    def _require_no_repeated_stream(self) -> None:
+        if self.stream is None or self.share is None or not self.reads_loader:
+            return
+        if self.stream.repeats_batches(self.share.samples_per_batch):
+            raise ConfigurationError(
+                "This stream repeats its batches, as that of GRPO does with num_iterations or "
+                "steps_per_generation. The workers would divide it between the repeats, so some "
+                "samples would never be trained on. Use a dataset with a length instead of a "
+                "stream; for example, load it without streaming=True."
+            )
 
     def begin(self, worker: Worker, plan: Plan, stream_state: StreamState | None) -> None:
         """Declares the plan to the engine. ``stream_state`` comes from a checkpoint."""

@@ -92,8 +92,8 @@ def _allow_for_short_steps(plan: abi.Plan, feed: Feed, share: Share) -> None:
         return
     steps_per_epoch = math.ceil(batches_per_epoch / plan.recipe_accumulation)
     mean_samples = share.samples_per_batch * batches_per_epoch / steps_per_epoch
-    if feed.split == 1:
-        plan.batch = round(mean_samples)
-    else:
+    if feed.workers_per_step:
         full_samples = share.samples_per_batch * plan.recipe_accumulation
         plan.workers_per_step *= mean_samples / full_samples
+    else:
+        plan.batch = round(mean_samples)

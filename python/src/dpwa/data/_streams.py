@@ -26,6 +26,9 @@ ITEMS_PER_READ = PROBED
 # items from this many recent batches.
 RECENT_BATCHES = 8
 
+# A stream that begins with this many equal batches is constant, and does not repeat its batches.
+MAX_REPEATS = 64
+
 # A worker alternates between its own shard and one other.
 MAX_READERS = 2
 
@@ -123,6 +126,15 @@ class StreamOrder(Order):
             yield from group
             if len(group) < ITEMS_PER_READ:
                 return
+
+    def repeats_batches(self, batch_size: int) -> bool:
+        """Returns whether the stream begins with the same batch several times, as GRPO's does."""
+        items = map(fields_of, self.one_pass(seed=0, epoch=0))
+        first = list(itertools.islice(items, batch_size))
+        for index in range(MAX_REPEATS):
+            if list(itertools.islice(items, batch_size)) != first:
+                return index > 0
+        return False
 
     def hash(self) -> int:
         return 0  # Workers compare the content of a stream instead.

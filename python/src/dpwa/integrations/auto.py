@@ -1,13 +1,15 @@
 """Applies the integrations to a program that does not mention Dpwa.
 
 ``dpwa run`` puts a ``sitecustomize`` module on the path of each worker, which calls :func:`patch`
-when the program imports a framework. That applies ``_patches``, and wraps four constructors, which
+when the program imports a framework. That applies ``_patches``, and wraps these constructors, which
 then do what the user would otherwise have written:
 
-- ``TrainingArguments`` calls ``dpwa.init()``.
+- ``TrainingArguments`` and ``Accelerator`` call ``dpwa.init()``.
 - The ``Trainer`` of transformers calls ``prepare_trainer()``.
 - The ``Trainer`` of Lightning gets a ``DpwaStrategy``.
 - The trainer of Ultralytics YOLO gets its overrides.
+
+A script with its own loop gets the hooks of the package ``accelerate`` beside this module.
 
 Dpwa does not patch a Trainer that the program creates inside another one; see ``nesting``.
 
@@ -20,7 +22,7 @@ import functools
 import re
 import sys
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Callable, NamedTuple
+from typing import TYPE_CHECKING, Any, Callable, NamedTuple, NoReturn
 
 from .. import launch
 from .._native.log import LOGGER
@@ -28,11 +30,12 @@ from .._patches import patch_module
 from .._patches.members import wrap
 from .._process import identity, nesting
 from .._process.options import with_environment
+from .accelerate import ScriptHooks
 from .lightning import package as lightning_package
 
 if TYPE_CHECKING:
     from lightning.pytorch.strategies import Strategy
-    from transformers import Trainer, TrainingArguments
+    from transformers import Trainer
     from ultralytics.engine.trainer import BaseTrainer
 
 # A program that has imported one of these uses Dpwa itself, and is not patched.
@@ -44,11 +47,16 @@ def patch(module: ModuleType) -> None:
     name = module.__name__
     patch_module(name)
     if name == "transformers.training_args":
-        wrap(module.TrainingArguments, "__post_init__", _create_arguments)
+        wrap(module.TrainingArguments, "__post_init__", _initialize_first)
+    elif name == "accelerate":
+        wrap(module.Accelerator, "__init__", _initialize_first)
+        ScriptHooks(_applies).install(module)
     elif name == "transformers.trainer":
         wrap(module.Trainer, "__init__", _create_trainer)
     elif name == "ultralytics.engine.trainer":
         wrap(module.BaseTrainer, "__init__", _create_yolo_trainer)
+    elif name == "ultralytics.engine.model":
+        wrap(module.Model, "tune", _refuse_yolo_tuning)
     elif name.endswith(".trainer.trainer"):
         package_name = name.removesuffix(".trainer.trainer")
         wrap(module.Trainer, "__init__", functools.partial(_create_lightning_trainer, package_name))
@@ -60,7 +68,7 @@ def _uses_dpwa_itself() -> bool:
 
 @functools.cache
 def _applies() -> bool:
-    """Returns whether to make the program's trainers workers, and tells the user if so.
+    """Returns whether to make the program a worker, and tells the user if so.
 
     The first answer is kept, because an integration itself imports modules of ``OWN_USE``.
     """
@@ -68,19 +76,19 @@ def _applies() -> bool:
         return False
     if identity.rank_in_island() == 0:
         LOGGER.debug(
-            "Dpwa was applied automatically: this Trainer is a worker of the run. To turn that "
+            "Dpwa was applied automatically: this program is a worker of the run. To turn that "
             "off, set DPWA_AUTO=0.",
         )
     return True
 
 
-# Transformers.
-
-
-def _create_arguments(initialize: Callable[..., None], arguments: TrainingArguments) -> None:
+def _initialize_first(create: Callable[..., None], *args: Any, **kwargs: Any) -> None:
     if not (_uses_dpwa_itself() or nesting.is_nested()):
         launch.init()
-    initialize(arguments)
+    create(*args, **kwargs)
+
+
+# Transformers.
 
 
 def _create_trainer(
@@ -104,6 +112,14 @@ def _create_yolo_trainer(
 
         ultralytics.prepare_unchanged_trainer(trainer)
     initialize(trainer, *args, **kwargs)
+
+
+def _refuse_yolo_tuning(tune: Callable[..., object], *args: Any, **kwargs: Any) -> NoReturn:
+    sys.exit(
+        "dpwa: error: YOLO's tune() is not supported, because each machine would draw other "
+        "settings for a trial. Tune without dpwa run, on one machine or with use_ray=True, and "
+        "then train with the best settings."
+    )
 
 
 # Lightning.

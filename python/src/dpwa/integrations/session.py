@@ -365,12 +365,9 @@ class Session:
 
     def finish(self) -> None:
         """Removes Dpwa's hooks, just before ``train()`` or ``fit()`` returns."""
-        self.training.finish()
         if self.is_unchanged_program:
-            standby.keep_final_model(self.core)
-        else:
-            self.core.engine.keep_final_model()
-            self.core.engine.release_model()
+            standby.watch_termination(self.core)
+        self.training.finish()
 
     def abort(self, error: BaseException) -> None:
         """Leaves the run after an exception."""

@@ -51,7 +51,7 @@ def stand_by(training: TrainingCore) -> None:
     if followers.is_follower(training):
         _wait_for_other_followers(training)
     _release_others_later(training)
-    _watch_termination(training)
+    watch_termination(training)
 
 
 def _wait_for_turn(training: TrainingCore) -> None:
@@ -110,18 +110,8 @@ def _release_others_later(training: TrainingCore) -> None:
     training.on_next_training = on_next_training
 
 
-def keep_final_model(training: TrainingCore) -> None:
-    """Writes the saver's rescue checkpoint.
-
-    Call it in all ranks, once the framework has restored the script's signal handlers.
-    """
-    _watch_termination(training)
-    training.engine.keep_final_model()
-    training.engine.release_model()
-
-
-def _watch_termination(training: TrainingCore) -> None:
-    """Watches for SIGTERM again, which the end of the training has stopped."""
+def watch_termination(training: TrainingCore) -> None:
+    """Watches for SIGTERM again, after the training or a framework has restored the handlers."""
     if not _has_received_sigterm(training):
         training.engine.termination = TerminationWatch()
 

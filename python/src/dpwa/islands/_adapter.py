@@ -182,7 +182,7 @@ class IslandCore(TorchCore):
         # flag.
         has_loaded = self._load_hooks.take()
         if has_loaded:
-            self._frozen.forget()
+            self._forget_samples()
             self._has_loaded = True
 
     def _repair_optimizers(self) -> None:

@@ -36,6 +36,10 @@ class CollectiveMerge(Merge):
             self._worker.take_final_model()
             self._lead("read the result", Merge.read)
 
+    def keep_final_model(self) -> None:
+        if self.read().needs_live_model:
+            self._worker.keep_final_model()
+
     def stand_by(self) -> int:
         return self._lead("stand by", Merge.stand_by)
 

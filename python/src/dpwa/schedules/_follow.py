@@ -18,7 +18,7 @@ from .._native import engine
 from .._native.log import LOGGER
 from ..data._position import TOLERANCE
 from ._groups import ParamGroup, set_rates
-from ._length import declared_length, ends_near
+from ._length import declared_length, early_end
 from ._wrappers import MethodWrappers
 
 if TYPE_CHECKING:
@@ -30,8 +30,8 @@ INTERVALS = ("step", "batch", "epoch")
 # A restored LambdaLR is rewound if it is more than this many steps ahead of the run.
 MAX_STEPS_AHEAD = 3
 
-# Dpwa warns of a scheduler with DDP's length only if it is too short by at least this factor.
-MIN_STRETCH_TO_WARN = 1.5
+# A schedule has the length for DDP if it differs from that by at most this fraction.
+LENGTH_TOLERANCE = 0.1
 
 # Each call of step() raises a schedule's balance by 1, and the end of each step or epoch lowers it
 # by 1, within these limits.
@@ -231,8 +231,7 @@ class Schedule:
         self._stage = Stage.READY
         if self.pace is None:
             return
-        if self._counts_script_steps:
-            self._warn_of_ddp_length(self.pace.rate)
+        self._warn_of_early_end(self.pace)
         self.clock = clock
         self._position = epoch if self.pace.is_by_epoch else clock
 
@@ -370,24 +369,27 @@ class Schedule:
             self._steps_taken = int(target) - 1
             self.scheduler.last_epoch = self._steps_taken
 
-    def _warn_of_ddp_length(self, rate: float) -> None:
-        """Warns if the scheduler was created for only one worker's share of the run's steps."""
-        stretch = self._length.stretch
-        run_steps = self._length.steps * rate
-        if min(rate, stretch) < MIN_STRETCH_TO_WARN or not run_steps:
+    def _warn_of_early_end(self, pace: Pace) -> None:
+        """Warns if the run outlasts the schedule, as when that was made for one rank of DDP."""
+        run_steps = (self._length.epochs if pace.is_by_epoch else self._length.steps) * pace.rate
+        end = early_end(self.scheduler, run_steps) if run_steps else None
+        if end is None:
             return
-        ddp_steps = run_steps / stretch
-        if ends_near(self.scheduler, ddp_steps):
-            LOGGER.warning(
-                "The learning rate schedule ends after about %.0f steps, but the run will advance "
-                "it by %.0f steps, because it counts the steps of all workers. The learning rate "
-                "would reach its minimum at %.0f%% of the run. If you kept step counts from DDP, "
-                "multiply the total and the warmup by %.0f.",
-                ddp_steps,
-                run_steps,
-                100 / stretch,
-                stretch,
+        advice = "Give the schedule and the run the same length."
+        stretch = self._length.stretch
+        if self._counts_script_steps and abs(end * stretch - 1) <= LENGTH_TOLERANCE:
+            advice = (
+                "The run counts the steps of all workers. If you kept step counts from DDP, "
+                f"multiply the total and the warmup by {stretch:.0f}."
             )
+        LOGGER.warning(
+            "The learning rate schedule ends after about %.0f steps, but the run will advance it "
+            "by %.0f. From %.0f%% of the run on, the rate stays near zero or rises again. %s",
+            end * run_steps,
+            run_steps,
+            100 * end,
+            advice,
+        )
 
 
 def _is_required(parameter: inspect.Parameter) -> bool:

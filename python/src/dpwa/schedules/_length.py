@@ -1,24 +1,23 @@
 """Finds the step at which a learning rate scheduler finishes its decay.
 
-The length shows whether a scheduler counts steps or epochs, and whether it was made for DDP.
+The length shows whether a scheduler counts steps or epochs, and whether it fits the run.
 """
 
 from __future__ import annotations
 
+import ctypes
 import functools
 import inspect
+from collections.abc import Sequence
 from typing import Callable
 
 from torch.optim import lr_scheduler
 
 from .._frameworks import torch_internals
+from .._native import abi, engine
 
-# Two lengths count as the same if they differ by at most this fraction.
-LENGTH_TOLERANCE = 0.1
-
-# Up to these fractions of its peak, a learning rate counts as zero, and as low.
-ABOUT_ZERO = 0.02
-LOW = 0.05
+# A linear decay to at most this factor is meant as the end of the training.
+MAX_FINAL_FACTOR = 0.05
 
 
 def declared_length(scheduler: object) -> float | None:
@@ -46,34 +45,55 @@ def declared_length(scheduler: object) -> float | None:
     return None
 
 
-def ends_near(scheduler: object, step: float) -> bool:
-    """Returns ``True`` if the scheduler is known to finish its decay at about this step."""
+def early_end(scheduler: object, run_steps: float) -> float | None:
+    """Returns the fraction of a run at which a scheduler has decayed, if that is much too early.
+
+    Args:
+        run_steps: The number of steps by which the run will advance the scheduler.
+    """
     length = declared_length(scheduler)
-    if length is not None:
-        return abs(length - step) <= LENGTH_TOLERANCE * step
+    if length:
+        return None if _keeps_rate(scheduler) else _if_early(length / run_steps, rates=[])
     if isinstance(scheduler, lr_scheduler.LambdaLR):
-        return _function_ends_near(scheduler.lr_lambdas[0], step)
+        function = scheduler.lr_lambdas[0]
+        samples = min(abi.SCHEDULE_SAMPLES, int(run_steps))
+        steps = [int(run_steps * index / samples) for index in range(samples)]
+        return _if_early(declared=0, rates=_evaluate(function, steps))
+    return None
+
+
+def early_end_of_function(function: Callable[[float], float]) -> float | None:
+    """Like :func:`early_end`, for a function of the progress."""
+    fractions = [index / abi.SCHEDULE_SAMPLES for index in range(abi.SCHEDULE_SAMPLES)]
+    return _if_early(declared=0, rates=_evaluate(function, fractions))
+
+
+def _keeps_rate(scheduler: object) -> bool:
+    """Returns whether it goes on at a useful rate after its decay, which may well be short then."""
+    if isinstance(scheduler, lr_scheduler.LinearLR):
+        return scheduler.end_factor > MAX_FINAL_FACTOR
+    if isinstance(scheduler, (lr_scheduler.SequentialLR, lr_scheduler.ChainedScheduler)):
+        return _keeps_rate(torch_internals.inner_schedulers(scheduler)[-1])
     return False
 
 
-def _function_ends_near(function: Callable[[int], float], step: float) -> bool:
-    """Evaluates a schedule at 0%, 10%, ..., 110% of ``step``, and looks at its shape."""
+def _evaluate(function: Callable[..., float], positions: Sequence[float]) -> list[float]:
+    """Returns the values of a schedule's function; none if it cannot be called safely."""
     # Calling a callable object could change its state. PyTorch, too, treats only plain functions
     # as stateless.
     unbound = function.func if isinstance(function, functools.partial) else function
     if not inspect.isfunction(unbound):
-        return False
+        return []
     try:
         if function(0) != function(0):  # It has state after all.
-            return False
-        rates = [float(function(round(step * tenth / 10))) for tenth in range(12)]
+            return []
+        return [float(function(position)) for position in positions]
     except Exception:  # The script's function need not be defined for these steps yet.
-        return False
+        return []
 
-    # An exponential decay is already low at 80%. A cyclic schedule or a warm restart is high again
-    # at 110%, whereas a cosine that has passed its end rises slowly.
-    peak = max(rates[:10])
-    is_high_before = rates[8] > LOW * peak
-    reaches_zero = rates[10] <= ABOUT_ZERO * peak
-    stays_low = rates[11] <= LOW * peak
-    return is_high_before and reaches_zero and stays_low
+
+def _if_early(declared: float, rates: Sequence[float]) -> float | None:
+    end = ctypes.c_double()
+    array = (ctypes.c_double * len(rates))(*rates)
+    engine.check(engine.load().dpwa_schedule_end(declared, array, len(rates), end))
+    return end.value if end.value >= 0 else None

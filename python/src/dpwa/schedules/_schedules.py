@@ -15,6 +15,7 @@ from ..data._position import TOLERANCE, Position
 from ..islands._group import current_island
 from ._follow import INTERVALS, Pace, RunLength, Schedule
 from ._groups import groups_of
+from ._length import early_end_of_function
 from ._transfer import TransferredState
 from ._watch import WatchedScheduler, outermost, schedulers_in
 
@@ -182,6 +183,12 @@ class Schedules:
                 "Pass steps instead of epochs."
             )
         self._functions.append(function)
+        if (end := early_end_of_function(function)) is not None:
+            LOGGER.warning(
+                "The learning rate schedule ends at %.0f%% of the run. From there on, the rate "
+                "stays near zero or rises again.",
+                100 * end,
+            )
 
     def _observe_watched(self) -> None:
         for watched in self._watched:

@@ -69,6 +69,8 @@ internal enum WorkerOutcome
     NeverJoined,
     // It has exited with 0, but one of its programs was refused because another was running.
     RanTwoPrograms,
+    // It has exited with 0, but one of its programs was rejected by the run, or was cut off from it.
+    Rejected,
 }
 
 /// <summary>The end of a worker's last process, and the time since its first one started.</summary>
@@ -86,6 +88,9 @@ internal sealed record WorkerResult(string Name, WorkerOutcome Outcome, int Exit
 
     /// <summary>Whether the program has failed after it had the final model to save.</summary>
     public bool HasFailedAsSaver { get; init; }
+
+    /// <summary>Whether a save of that model was confirmed.</summary>
+    public bool IsModelSaved { get; init; }
 
     /// <summary>The saver on another machine, if the command has failed between two trainings in different programs; else null.</summary>
     public string? FailedAfterRemoteSaver { get; init; }

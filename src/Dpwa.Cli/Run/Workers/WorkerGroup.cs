@@ -78,6 +78,9 @@ internal sealed class WorkerGroup : IDisposable
     /// <summary>The folder with each worker's <see cref="CommandHistory"/>; null if every program counts its trainings from 1.</summary>
     public StateStore? Histories { get; init; }
 
+    /// <summary>The value of <see cref="WorkerReports.KeptRunVariable"/>, or null.</summary>
+    public string? KeptRun { get; init; }
+
     /// <summary>Whether a worker fails if its program exits without having joined.</summary>
     public bool RequiresJoin { get; } = Environment.GetEnvironmentVariable(RequireJoinVariable) is not "0";
 

@@ -126,6 +126,7 @@ internal sealed class WorkerProcess
                 RunEnd = outcome is WorkerOutcome.Succeeded && (Has(WorkerMark.Saves) || end is RankAction.Suspend) ? end : null,
                 IsRunUnfinished = Has(WorkerMark.Unfinished),
                 HasFailedAsSaver = outcome is WorkerOutcome.Failed && Has(WorkerMark.Saves) && remoteSaver is null,
+                IsModelSaved = _group.Reports?.IsModelSaved(Name) is true,
                 FailedAfterRemoteSaver = outcome is WorkerOutcome.Failed ? remoteSaver : null,
             };
         }
@@ -240,6 +241,7 @@ internal sealed class WorkerProcess
         variables[WorkerGroup.RestartCountVariable] = $"{restartCount}";
         variables[LaunchRecord.Variable] = _group.Record;
         variables[WorkerReports.Variable] = _group.Reports?.Folder;
+        variables[WorkerReports.KeptRunVariable] = _group.KeptRun;
         variables[StandardError.LogsVariable] = _group.Logs;
         variables[LaunchedProgram.Variable] = History?.Folder;
         variables[WorkerReports.StartVariable] = $"{DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()}";
@@ -252,13 +254,13 @@ internal sealed class WorkerProcess
         if (isFirst)
         {
             variables["DPWA_FIRST_ON_MACHINE"] = "1";
-            variables["DPWA_STARTS_RUN"] = _group.StartsRun && restartCount == 0 ? "1" : "0";
+            variables[WorkerReports.StartsRunVariable] = _group.StartsRun && restartCount == 0 ? "1" : "0";
             variables["DPWA_HOLD"] = null;
         }
         else
         {
             variables["DPWA_FIRST_ON_MACHINE"] = "0";
-            variables["DPWA_STARTS_RUN"] = "0";
+            variables[WorkerReports.StartsRunVariable] = "0";
             variables["DPWA_HOLD"] = _group.First is null ? null : _group.Reports?.PathOf(_group.First, WorkerMark.Preparing);
         }
     }
@@ -313,6 +315,7 @@ internal sealed class WorkerProcess
         if (_group.StopSignal is { } signal && (exitCode == 0 || exitCode == ExitCodes.BySignal(signal))) return WorkerOutcome.Stopped;
         if (exitCode != 0) return WorkerOutcome.Failed;
         if (Has(WorkerMark.RanTwoPrograms)) return WorkerOutcome.RanTwoPrograms;
+        if (Has(WorkerMark.CannotJoin)) return WorkerOutcome.Rejected;
         return HasYetToJoin ? WorkerOutcome.NeverJoined : WorkerOutcome.Succeeded;
     }
 

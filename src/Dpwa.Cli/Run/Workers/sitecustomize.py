@@ -35,6 +35,7 @@ PATCHED = (
     "transformers.training_args",
     "lightning.fabric.fabric",
     "lightning_fabric.fabric",
+    "ultralytics.engine.model",
     "ultralytics.utils.torch_utils",
 )
 ADAPTERS = ("dpwa.adapters.pytorch", "dpwa.adapters.numpy")
@@ -56,8 +57,8 @@ NOT_INSTALLED = (
 NOT_JOINED = """\
 This program takes optimizer steps without having joined the run, so each worker trains a \
 model of its own.
-Only Ultralytics YOLO and the Trainers of Hugging Face and Lightning join by themselves. Add these \
-lines to a loop of your own, or one of Accelerate or Fabric:
+Only YOLO, the Trainers of Hugging Face and Lightning, and Accelerate scripts of the usual form \
+join by themselves. Add these lines to any other loop:
 
     import dpwa
     dpwa.init()                                                                                    \
@@ -67,10 +68,13 @@ lines to a loop of your own, or one of Accelerate or Fabric:
     loader.finish()                                                                                \
 # after it
 
-Without a DataLoader, use dpwa.Training. For accumulation, a step counter and resume, see \
-docs/guides/frameworks.md#accelerate.
+If the loop ends after a number of steps, pass that as steps= in place of epochs=. Without a \
+DataLoader, use dpwa.Training. For accumulation and resume, see docs/guides/pytorch-loop.md.
 For another trainer, such as Keras or fastai, see "Integrate a trainer" in docs/guides/trainers.md.
 If these steps only prepare the training, set DPWA_REQUIRE_JOIN=0."""
+
+
+has_reported = False  # only the first step outside the run is reported
 
 
 def is_launcher():
@@ -242,7 +246,7 @@ def weights_behind(outputs):
 
 
 def is_join_required():
-    return os.environ.get("DPWA_REQUIRE_JOIN") != "0"
+    return not has_reported and os.environ.get("DPWA_REQUIRE_JOIN") != "0"
 
 
 def may_join_later():
@@ -259,9 +263,10 @@ def may_join_later():
 
 def report_step_outside_run(*_):
     """Warns a program that may still join the run, and ends any other."""
+    global has_reported
     if not is_join_required():
         return
-    os.environ["DPWA_REQUIRE_JOIN"] = "0"  # report only the first step
+    has_reported = True
     if may_join_later():
         print(NOT_JOINED, file=sys.stderr)
     elif "DPWA_TRIAL" in os.environ:

@@ -27,6 +27,9 @@ internal sealed record JoinRecord(string Cluster, int Workers, string Logs, bool
     /// <summary>The restart count for the next start of this machine's workers; 0 if they have never started.</summary>
     public int Starts { get; init; }
 
+    /// <summary>The <see cref="RankAnswer.RunId"/> of each relay that keeps the run; null in the record of an earlier version.</summary>
+    public ulong[]? RunIds { get; init; }
+
     /// <summary>Whether all workers of this machine have completed the run.</summary>
     public bool IsFinished { get; init; }
 }
@@ -88,8 +91,8 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
             return request with
             {
                 Token = resumed,
-                Note = "Rejoining the unfinished run that was started with the same command. Its token is still valid, and running "
-                    + $"peers will provide the model. To start a new run instead, delete {same.Folder}.",
+                Note = "Rejoining the unfinished run that was started with the same command. Its token is still valid. The model must "
+                    + $"come from a running peer or from a checkpoint. To start a new run instead, delete {same.Folder}.",
             };
         }
 

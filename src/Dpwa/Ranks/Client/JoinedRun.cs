@@ -229,11 +229,14 @@ internal sealed class JoinedRun : IAsyncDisposable
         }
 
         _saved.Save(saved => saved with { IsFinished = false });
-        if (replies.Any(reply => reply.Answer is { HasStarted: true }))
-            return;
+        if (!replies.Any(reply => reply.Answer is { HasStarted: true }))
+            ForgetRun();
+    }
 
-        // The relay's operator has deleted the run, so this is a new one with the same name.
-        _saved.Save(saved => saved with { Leases = [], Addresses = "", Starts = 0, Command = [.. _request.Command] });
+    /// <summary>Forgets a run that the relay's operator has deleted. The one with the same name is new.</summary>
+    private void ForgetRun()
+    {
+        _saved.Save(saved => saved with { Leases = [], Addresses = "", Starts = 0, RunIds = [], Command = [.. _request.Command] });
         EarlierStarts = 0;
     }
 
@@ -279,13 +282,21 @@ internal sealed class JoinedRun : IAsyncDisposable
 
         _goesAlone = search.GoesAlone;
         _isGathering = search.IsGathering;
-        _saved.Save(saved => saved with { Leases = [.. _leaseKeeper.Leases], Port = _local.First.ListenPort!.Value });
+        bool isOtherRun = _saved.Record.RunIds is [_, ..] known && search.RunIds.Count > 0 && !search.RunIds.Overlaps(known);
+        if (isOtherRun)
+            ForgetRun();
+        _saved.Save(saved => saved with
+        {
+            Leases = [.. _leaseKeeper.Leases],
+            Port = _local.First.ListenPort!.Value,
+            RunIds = [.. search.RunIds.Union(saved.RunIds ?? [])],
+        });
         _writeConfig(Options);
         _relayHadModel = search.RelayHasModel;
-        NoteRanks(count, isRejoining: earlier.Length > 0);
+        NoteRanks(isRejoining: earlier.Length > 0 && !isOtherRun);
     }
 
-    private void NoteRanks(int count, bool isRejoining)
+    private void NoteRanks(bool isRejoining)
     {
         if (_settings.Run is not "")
         {
@@ -293,8 +304,7 @@ internal sealed class JoinedRun : IAsyncDisposable
             Notes.Add(MessageLine.Debug($"This {verb} {Words.Run(_settings.Run)}."));
         }
 
-        string workers = _request.Token.Workers > 1 ? "workers" : "worker";
-        string share = $"{string.Join(", ", Names)} ({count} of {_request.Token.Workers} {workers})";
+        string share = string.Join(", ", Names);
         Share = isRejoining ? $"This machine rejoins as {share}." : $"This machine runs {share}.";
     }
 

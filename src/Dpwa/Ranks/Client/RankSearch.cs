@@ -46,6 +46,9 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// <inheritdoc cref="RankAnswer.HasModel"/>
     public bool RelayHasModel { get; private set; }
 
+    /// <summary>The <see cref="RankAnswer.RunId"/> of each relay that has answered, and keeps the run.</summary>
+    public HashSet<ulong> RunIds { get; } = [];
+
     private bool HasTimedOut => contacts.Time.GetElapsedTime(_start) >= _limit;
 
     /// <summary>Returns the lease of one rank.</summary>
@@ -97,6 +100,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
         RankReply[] replies = await ProbeAsync();
         HadStarted |= replies.Any(reply => reply.Answer is { HasStarted: true });
         RelayHasModel |= replies.Any(reply => reply.Answer is { HasModel: true });
+        RunIds.UnionWith(replies.Select(reply => reply.Answer?.RunId ?? 0).Where(id => id != 0));
         IsGathering |= replies.Any(reply => reply.Answer is { IsGathering: true, HasStarted: false });
         WorkerAddress[] reached =
         [

@@ -38,6 +38,8 @@ internal sealed class RelayFolder(string path, string cluster)
     /// <summary>Returns the path of a run's <see cref="RunEndFile"/>.</summary>
     public string EndOf(string run) => PathOf(run, "end");
 
+    public RunIdFile IdOf(string run) => new(PathOf(run, "id"));
+
     public bool Has(string run) => ModelOf(run) is { Exists: true } or { IsLost: true } || File.Exists(EndOf(run));
 
     /// <summary>Returns the size of a run's files in bytes, including damaged ones that were set aside.</summary>

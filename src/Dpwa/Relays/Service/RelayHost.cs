@@ -158,6 +158,8 @@ internal sealed class RelayHost : IEndpointOwner
     {
         var relay = new Relay(_optionsOf(name), Endpoint.Host);
         relay.Admission.Occupant = () => LiveRunOtherThan(relay);
+        if (Folder is not null && LoadModel is not null)
+            relay.Admission.RunId = Folder.IdOf(name).ReadOrCreate;
         try
         {
             return new HostedRun(relay, Folder?.EndOf(name), LoadAsync);

@@ -10,8 +10,6 @@ internal static class SelectionWarnings
     /// <summary>Warns about tensors that the user may expect to be averaged but that are not.</summary>
     public static void WarnOf(this ILogger log, TensorSelection selection)
     {
-        if (selection.OwnBuffers.Count > 0)
-            log.OwnBuffers(Words.List(selection.OwnBuffers, most: 5), Wording.Current.Include, selection.OwnBuffers[0]);
         if (selection.TrainedAsCopies.Count > 0)
             log.OptimizerTrainsCopies(Words.List(selection.TrainedAsCopies, most: 5));
     }

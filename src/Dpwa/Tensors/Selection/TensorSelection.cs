@@ -12,7 +12,8 @@ internal sealed class TensorSelection
     /// <summary>The parameters that are not exchanged only because they are frozen. The adapter warns if they change.</summary>
     public required IReadOnlyList<ModelTensor> Frozen { get; init; }
 
-    public required IReadOnlyList<string> OwnBuffers { get; init; }
+    /// <summary>The buffers that are not exchanged. Many are constants, so the adapter warns only if they change.</summary>
+    public required IReadOnlyList<ModelTensor> OwnBuffers { get; init; }
 
     public required IReadOnlyList<string> TrainedAsCopies { get; init; }
 

@@ -43,7 +43,7 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
         {
             Model = model,
             Frozen = [.. frozen.Where(t => t.HasMean && filter.Accepts(t.Name) && !addresses.Contains(t.Address))],
-            OwnBuffers = [.. NamesOf(ownBuffers).Where(filter.Accepts)],
+            OwnBuffers = [.. ownBuffers.Where(t => filter.Accepts(t.Name))],
             TrainedAsCopies = TrainedAsCopies(trained, tensors),
         };
     }

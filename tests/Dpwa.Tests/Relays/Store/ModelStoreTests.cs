@@ -1,6 +1,7 @@
 using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Replication;
+using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Relays.Store;
@@ -353,6 +354,24 @@ public sealed class ModelStoreTests
         fleet.RunUntil(() => saver.Dpwa.Worker.TryLinger(TimeSpan.Zero));
 
         Assert.Equal([7], fleet.ReadFile().Weights.Distinct());
+    }
+
+    [Fact]
+    public void The_relay_gets_the_weights_of_each_save()
+    {
+        using RelayedFleet fleet = Halfway();
+        using var folder = new TemporaryFolder();
+        PollingWorker saver = fleet.Workers[0];
+        fleet.RunUntil(() => fleet.Saved.IsFinal);
+
+        foreach (float value in (float[])[7, 8, 9])
+        {
+            Array.Fill(saver.Weights, value);
+            saver.Dpwa.Worker.Ended!.Result.Save(folder[$"{value}.dat"], path => File.WriteAllText(path, ""));
+            fleet.RunUntil(() => saver.Dpwa.Worker.TryLinger(TimeSpan.Zero));
+
+            Assert.Equal([value], fleet.ReadFile().Weights.Distinct());
+        }
     }
 
     [Fact]

@@ -33,8 +33,8 @@ def require_supported(args: SimpleNamespace) -> None:
         )
     if args.batch < 1:
         refuse(
-            f"YOLO's batch={args.batch} is not supported, because the weight decay would depend on "
-            f"each GPU's memory. Pass a divisor of {args.nbs}, which may differ between machines."
+            f"YOLO's batch={args.batch} is not supported, because the batch size would change with "
+            "each GPU's free memory. Pass a number, which may differ between machines."
         )
     if identity.is_island():
         refuse(ONE_GPU_EACH)
