@@ -94,7 +94,7 @@ def main(args):
     torch.manual_seed(0)
     model = torch.nn.Linear(4, 1)
     average = Average(model.parameters())
-    own_average = copy.deepcopy(model)
+    own_average = copy.deepcopy(model.state_dict() if args.deviation == "dict-average" else model)
     optimizer = torch.optim.AdamW(model.parameters(), lr=0.02)
     scheduler = torch.optim.lr_scheduler.LambdaLR(
         optimizer, lambda step: 1 - step / args.max_train_steps
@@ -143,6 +143,8 @@ def main(args):
                     torch.save(global_step, checkpoint / "step.pt")
             if args.deviation == "own-average":
                 own_average.load_state_dict(model.state_dict())
+            if args.deviation == "dict-average":
+                own_average.update(copy.deepcopy(model.state_dict()))
             if args.deviation == "early-stop" and global_step > 20:
                 return
             if WORKER in args.kill and global_step >= 85 and not IS_RESTARTED:

@@ -1,10 +1,12 @@
 """Accelerate scripts that ``dpwa run`` turns into workers without an edit, or refuses."""
 
 import collections
+import itertools
 import json
 import os
 import subprocess
 import sys
+import unittest
 from pathlib import Path
 
 import markers
@@ -29,6 +31,48 @@ for batch in loader:
     optimizer.step()
     print("stepped".upper())
 """
+
+
+@needs()
+class Counter(unittest.TestCase):
+    def steps_that_pass(self, test, clocks):
+        """Returns the steps at which a script's test is true, while the run takes these values."""
+        from dpwa.integrations.accelerate.counter import StepCounter
+        from dpwa.integrations.accelerate.variables import Variables
+
+        global_step = 0
+        counter = StepCounter("global_step", 0)
+        passed = []
+        for clock in clocks:
+            counter.advance(Variables.of_caller_with(["global_step"]), clock, 200, is_main=True)
+            global_step += 1
+            if test(global_step):
+                passed.append(global_step)
+        self.assertEqual({int}, set(map(type, passed)))  # or else torch.load would reject them
+        return passed
+
+    def test_the_script_sees_each_number_that_it_tests_once(self):
+        tests = {
+            "multiple": lambda step: step % 50 == 0,
+            "next step": lambda step: (step + 1) % 40 == 0,
+            "equal": lambda step: step == 51,
+            "listed": lambda step: step in (25, 75, 125),
+            "guarded": lambda step: step >= 20 and step % 20 == 0,
+            "two intervals": lambda step: step % 30 == 0 or step % 70 == 0,
+        }
+        runs = {
+            "fast": [step / 2 for step in range(1, 390)],
+            "slow": [*range(7, 195, 7), 195, 195],
+            "paused": [*range(1, 40, 2), *range(90, 195, 2)],
+        }
+        for (name, test), (pace, clocks) in itertools.product(tests.items(), runs.items()):
+            with self.subTest(name, pace=pace):
+                expected = [step for step in range(1, 195) if test(step)]
+                self.assertEqual(expected, self.steps_that_pass(test, clocks))
+
+    def test_a_short_interval_does_not_hold_the_counter_back(self):
+        passed = self.steps_that_pass(lambda step: step % 2 == 0, range(20, 200, 20))
+        self.assertGreaterEqual(passed[-1], 175)
 
 
 class Scripts(InFolder):
@@ -210,6 +254,9 @@ class Refusals(Scripts):
 
     def test_a_moving_average_by_hand(self):
         self.assert_refused("own-average", "it updates own_average", most_steps=3)
+
+    def test_a_moving_average_in_a_dict(self):
+        self.assert_refused("dict-average", "it updates own_average", most_steps=3)
 
     def test_a_script_that_stops_early_fails(self):
         self.assert_refused("early-stop", "it has left its loop at step", most_steps=21)

@@ -38,6 +38,25 @@ def save(name):
 exec(sys.argv[1])
 """
 
+# Its first training resumes from a checkpoint, and its second hangs halfway.
+TWO_STAGES = """
+import os, time, torch, dpwa
+for stage in (1, 2):
+    net = torch.nn.Linear(1, 1)
+    optimizer = torch.optim.SGD(net.parameters(), 0.1)
+    if stage == 1 and os.path.exists("first.pt"):
+        optimizer.load_state_dict(torch.load("first.pt"))
+    loader = dpwa.join(net, optimizer, torch.utils.data.DataLoader([1.0] * 100), epochs=1)
+    for _ in loader:
+        optimizer.step()
+        if loader.training.steps_taken == 50 and stage == 1:
+            torch.save(optimizer.state_dict(), "first.pt")
+        if loader.training.steps_taken == 50 and stage == 2:
+            print("hangs now")
+            time.sleep(3600)
+    loader.finish()
+"""
+
 
 @needs()
 @markers.scripts
@@ -114,6 +133,14 @@ class Results(Machines):
         self.assertRegex(log, "already made progress.*resume.*--continue-anyway")
         self.assertNotIn("trains loader", log)
         self.assert_exit(0, self.join(script, "--continue-anyway"))
+
+    def test_a_later_training_is_protected_although_an_earlier_one_resumes(self):
+        self.relay()
+        Path("stages.py").write_text(TWO_STAGES)
+        script = f"{sys.executable} ../stages.py"
+        self.interrupt(self.join(script))
+
+        self.assertIn("already made progress", self.assert_exit(1, self.join(script)))
 
     def test_a_run_that_has_hardly_begun_starts_over(self):
         self.relay()

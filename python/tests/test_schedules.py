@@ -46,6 +46,7 @@ OTHERS = {
     "warmup": lambda optimizer, total: lr.LinearLR(optimizer, 0.01, 1, total),
     "constant": lambda optimizer, total: lr.ConstantLR(optimizer, 0.5, total),
     "constant function": function(lambda *_: 1),
+    "infinite function": function(lambda step, _: math.inf if step == 5 else 1),
     "zero function": function(lambda *_: 0),
     "warmup function": function(lambda step, total: min(1, step / total)),
     "restart function": function(lambda step, total: cosine(step % (total + 1), total)),

@@ -40,7 +40,7 @@ internal static class LaunchMessages
         WorkerOutcome.Stopped => "stopped",
         WorkerOutcome.Killed => "killed",
         WorkerOutcome.RanTwoPrograms => "failed: it ran two programs at once",
-        WorkerOutcome.Rejected => "failed: it could not take part in the run",
+        WorkerOutcome.Rejected => "failed: the run has rejected it",
         WorkerOutcome.NeverJoined => "failed: it never joined the run",
         _ => $"failed: {ExitCodes.Describe(exitCode)}",
     };

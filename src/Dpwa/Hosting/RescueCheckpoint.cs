@@ -38,7 +38,7 @@ internal sealed class RescueCheckpoint(
     /// <summary>Saves the model and its ledger, and returns the error for the program.</summary>
     public DpwaCutOffException Save(string[] peers)
     {
-        start.Launcher?.Mark(context.Name, WorkerMark.CannotJoin);
+        start.Launcher?.Mark(context.Name, WorkerMark.CutOff);
         string remedy = _options.HasToken
             ? "Bring that machine back, and run the same command again. To finish with this worker's model alone, add --wait 0."
             : "Restore the connection, and resume from that file. To let cut-off workers finish alone, set 'outage_timeout_ms: 0'.";
@@ -87,6 +87,11 @@ internal sealed class RescueCheckpoint(
             string path = Path.GetFullPath(Path.ChangeExtension(File, ".final.safetensors"));
             CheckpointFile.Write(path, tensors, [], mode: DurableFile.OwnerOnly);
             context.Log.KeepsRescueFile(path);
+
+            // A sweep trains many times, and must not fill the disk with rescue files.
+            if (start.LastRescueFile.Value is { } earlier && earlier != path)
+                BestEffort.Delete(earlier);
+            start.LastRescueFile.Value = path;
             return path;
         }
         catch (DpwaCheckpointException e)

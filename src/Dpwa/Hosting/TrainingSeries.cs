@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Runtime.CompilerServices;
 using Dpwa.Configuration;
 using Dpwa.Join;
 using Dpwa.Membership;
@@ -49,6 +50,9 @@ internal sealed record WorkerStart
     /// <summary>The folder for the checkpoint of a worker that is cut off; null to write none.</summary>
     public string? RescueFolder { get; init; }
 
+    /// <summary>The last file with a final model that this worker has rescued, in any training of this process.</summary>
+    public StrongBox<string?> LastRescueFile { get; init; } = new();
+
     /// <summary>The folder for the report if this is a <see cref="TrialWorker"/>; otherwise, null.</summary>
     public StateStore? TrialFolder { get; init; }
 }
@@ -66,6 +70,8 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
 
     /// <summary>For each worker that has trained, how its next run starts.</summary>
     private readonly ConcurrentDictionary<(string Cluster, string Worker), WorkerStart> _next = new();
+
+    private readonly ConcurrentDictionary<(string Cluster, string Worker), StrongBox<string?>> _rescueFiles = new();
 
     /// <summary>Whether a launcher or a scheduler has restarted this process.</summary>
     public static bool IsRestarted => RestartCounts.Any(name => Environment.GetEnvironmentVariable(name) is not (null or "" or "0"));
@@ -99,7 +105,7 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
         program?.BeginOrExit(WorkerLog.Of(options));
         WorkerStart next = _next.GetValueOrDefault(Key(options, self)) ?? First(options, program);
         next = next with { Shard = shard, Store = store?.Invoke(options), RescueFolder = RescueFolder, Program = program };
-        next = next with { StartsRun = StartsRun(shard) };
+        next = next with { StartsRun = StartsRun(shard), LastRescueFile = _rescueFiles.GetOrAdd(Key(options, self), _ => new()) };
         program?.BeginTraining(next.RunNumber);
 
         // Simulated workers have a series of their own, and neither a machine nor a launcher.

@@ -304,7 +304,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (result is not null && Ended!.End.CutOffFrom is [_, ..] peers)
             throw Steps.Rescue.Save(peers);
         result?.TakeFinalModel = () => TryTakeFinalModel(Timeout.InfiniteTimeSpan);
-        result?.KeepFinalModel = Ended!.KeepFinalModel;
+        if (Ended is { } ended)
+            result?.KeepFinalModel = () => KeepFinalModel(ended);
         return result;
     }
 
@@ -385,7 +386,26 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     {
         if (Parts.Start.Program?.HadAdvanced(Parts.Heartbeats.Id.Number) is not true || Parts.History.ContainedSteps > 0)
             return false;
-        return !Parts.Heartbeats.View.Alive.Any(peer => peer.HasStepped);
+        if (Parts.Heartbeats.View.Alive.Any(peer => peer.HasStepped))
+            return false;
+
+        // A worker whose run has ended without it takes no step anyway.
+        Parts.Watch.Begin();
+        return !Parts.Watch.IsEnding;
+    }
+
+    /// <summary>A program may save after it has closed the worker, or while another thread does. The model is out of reach then.</summary>
+    private void KeepFinalModel(EndedRun ended)
+    {
+        try
+        {
+            using CallGuard.Scope call = _guard.Enter();
+            ended.KeepFinalModel();
+        }
+        catch (InvalidOperationException)
+        {
+            // The relay keeps the merged model, and the save must go on.
+        }
     }
 
     /// <summary>Returns true if this process belongs to a run that is suspended, and no peer continues it; otherwise, false.</summary>

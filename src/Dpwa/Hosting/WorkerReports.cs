@@ -22,8 +22,11 @@ internal enum WorkerMark
     /// <summary>The run has work left, so a later job may continue it even if this worker's program succeeds.</summary>
     Unfinished,
 
-    /// <summary>The run has rejected the worker, or the worker has lost its route. A restart would make it finish alone.</summary>
+    /// <summary>The run has rejected the worker. A shell may hide that failure, and a restart would make it finish alone.</summary>
     CannotJoin,
+
+    /// <summary>The worker has lost its route before the final merge. A restart would make it finish alone.</summary>
+    CutOff,
 
     /// <summary>A program was refused, because another of the same command was running. A shell may hide that failure.</summary>
     RanTwoPrograms,

@@ -37,19 +37,21 @@ internal static class ScheduleEnd
         int lastHigh = 0;
         for (int i = 0; i < rates.Length; i++)
         {
+            if (!double.IsFinite(rates[i]))
+                return null;
             peak = Math.Max(peak, rates[i]);
             if (rates[i] >= High * peak)
                 lastHigh = i;
 
             // During a warm-up, each rate is the peak so far.
-            if (peak == 0 || rates[i] > AboutZero * peak)
+            if (peak <= 0 || rates[i] > AboutZero * peak)
                 continue;
 
             int stepsOfFall = i - lastHigh;
             int stepsToRise = IndexOfAtLeast(rates[i..], High * peak);
             if (stepsToRise < 0 || stepsToRise > SlowestRestart * stepsOfFall)
                 return (double)i / (rates.Length - 1);
-            i += stepsToRise - 1;
+            i += Math.Max(0, stepsToRise - 1);
             peak = 0;
         }
 

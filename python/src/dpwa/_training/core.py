@@ -438,6 +438,7 @@ class TrainingCore:
         result = self.merge()
         if self.stage is Stage.MERGED:
             result.core.collective.keep_final_model()
+            self.engine.release_model()  # a worker that has replaced the saver has taken it again
         self._release()
         return result
 

@@ -69,7 +69,7 @@ internal enum WorkerOutcome
     NeverJoined,
     // It has exited with 0, but one of its programs was refused because another was running.
     RanTwoPrograms,
-    // It has exited with 0, but one of its programs was rejected by the run, or was cut off from it.
+    // It has exited with 0, but one of its programs was rejected by the run.
     Rejected,
 }
 

@@ -119,11 +119,12 @@ internal sealed class WorkerProcess
 
             _group.OnEnd(Name);
             await CloseLogAsync();
+            bool hasExitedWell = outcome is WorkerOutcome.Succeeded or WorkerOutcome.Rejected;
             string? remoteSaver = History is { } history ? CommandHistory.In(history)?.RemoteSaver : null;
             return new WorkerResult(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
             {
                 Language = ProgramLanguage.Of(_spec.Command),
-                RunEnd = outcome is WorkerOutcome.Succeeded && (Has(WorkerMark.Saves) || end is RankAction.Suspend) ? end : null,
+                RunEnd = hasExitedWell && (Has(WorkerMark.Saves) || end is RankAction.Suspend) ? end : null,
                 IsRunUnfinished = Has(WorkerMark.Unfinished),
                 HasFailedAsSaver = outcome is WorkerOutcome.Failed && Has(WorkerMark.Saves) && remoteSaver is null,
                 IsModelSaved = _group.Reports?.IsModelSaved(Name) is true,
@@ -287,7 +288,7 @@ internal sealed class WorkerProcess
     {
         // After the end of its run, a restarted worker would train it again, or repeat the same error forever.
         if (end is not null) return "its run has ended";
-        if (Has(WorkerMark.CannotJoin)) return "it cannot join the run";
+        if (Has(WorkerMark.CannotJoin) || Has(WorkerMark.CutOff)) return "it cannot join the run";
         if (Has(WorkerMark.RanTwoPrograms)) return "its command runs two programs at once";
         return null;
     }

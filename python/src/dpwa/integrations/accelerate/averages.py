@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
 import torch
 
-from ...adapters._averages import module_of
 from ...adapters._changes import sample_of
 from ...schedules._decay import update_method
 from .template import OtherScriptError
-
-# The number of tensors by which a copy of the model is watched.
-WATCHED_TENSORS = 8
 
 
 class Averages:
@@ -29,15 +26,15 @@ class Averages:
 
     def __init__(self, values: dict[str, Any], models: Sequence[torch.nn.Module]) -> None:
         self.followed: list[object] = []
-        self._copies: dict[str, list[torch.Tensor]] = {}
+        self._copies: dict[str, object] = {}
         for name, value in values.items():
             if _has_shadow(value):
                 self._follow(value)
-            elif isinstance(value, torch.nn.Module) and (copies := _copies_in(value, models)):
-                if update_method(value):
+            elif any(_is_copy(value, model) for model in models):
+                if isinstance(value, torch.nn.Module) and update_method(value):
                     self._follow(value)
                 else:
-                    self._copies[name] = copies
+                    self._copies[name] = value
         self._samples = self._sample()
 
     def require_constant_copies(self) -> None:
@@ -56,7 +53,10 @@ class Averages:
             self.followed.append(average)
 
     def _sample(self) -> dict[str, list[object]]:
-        return {name: list(map(sample_of, copies)) for name, copies in self._copies.items()}
+        return {
+            name: [sample_of(tensor) for tensor in _tensors_in(copy)]
+            for name, copy in self._copies.items()
+        }
 
 
 def _has_shadow(value: object) -> bool:
@@ -64,13 +64,24 @@ def _has_shadow(value: object) -> bool:
     return hasattr(type(value), "copy_to") and hasattr(value, "shadow_params")
 
 
-def _copies_in(module: torch.nn.Module, models: Sequence[torch.nn.Module]) -> list[torch.Tensor]:
-    """Returns some of a module's copies of trained weights; none if it is no copy of a model."""
-    own = list((module_of(module) or module).parameters())
-    for model in models:
-        weights = list(model.parameters())
-        if [one.shape for one in own] == [one.shape for one in weights]:
-            pairs = zip(own, weights)
-            copies = [copy for copy, weight in pairs if weight.requires_grad and copy is not weight]
-            return list(copies[-WATCHED_TENSORS:])
-    return []
+def _tensors_in(value: object) -> list[torch.Tensor]:
+    """Returns the parameters of a module, or the tensors of a dict or a list that has only such."""
+    if isinstance(value, torch.nn.Module):
+        return list(value.parameters())
+    if not isinstance(value, (dict, list)):
+        return []
+    entries = value.values() if isinstance(value, dict) else value
+    are_tensors = all(isinstance(one, torch.Tensor) for one in entries)
+    return list(entries) if are_tensors else []
+
+
+def _is_copy(value: object, model: torch.nn.Module) -> bool:
+    """Returns whether a value has a tensor for each trained weight, and none of the weights."""
+    tensors = _tensors_in(value)
+    if not tensors:
+        return False
+    weights = [weight for weight in model.parameters() if weight.requires_grad]
+    lacking = Counter(one.shape for one in weights) - Counter(one.shape for one in tensors)
+    if lacking or not weights:
+        return False
+    return {one.data_ptr() for one in weights}.isdisjoint(one.data_ptr() for one in tensors)

@@ -6,18 +6,23 @@ that it acts on::
     if global_step % args.checkpointing_steps == 0:
         accelerator.save_state(f"checkpoint-{global_step}")
 
-So the counter stops at these numbers, and catches up in the next step. It learns them by watching
-the script's ``%`` for one step. Unlike a framework's ``Count``, it is a plain ``int`` from then on,
+So the counter stops at these numbers, and catches up in the next steps. It learns them by watching
+the script's tests for one step. Unlike a framework's ``Count``, it is a plain ``int`` otherwise,
 because scripts put it into ``torch.save``.
 """
 
 from __future__ import annotations
 
-from typing import Callable, NamedTuple
+import operator
+from typing import Any, Callable, NamedTuple
 
 from ...data._position import TOLERANCE
 from .template import OtherScriptError
 from .variables import Variables
+
+# After a pause, the counter visits only this many of an interval's last multiples. It would never
+# catch up with an interval that is shorter than its jumps.
+MAX_MISSED_STOPS = 3
 
 
 class _Interval(NamedTuple):
@@ -26,28 +31,71 @@ class _Interval(NamedTuple):
     period: int
     offset: int
 
-    def last_step_up_to(self, step: int) -> int:
-        return step - (step + self.offset) % self.period
+    def stops_up_to(self, step: int) -> list[int]:
+        """Returns the last steps at which the test is true."""
+        last = step - (step + self.offset) % self.period
+        return [last - missed * self.period for missed in range(MAX_MISSED_STOPS)]
+
+
+class _Tests:
+    """The tests of its counter that the script has been seen to make."""
+
+    def __init__(self) -> None:
+        self.intervals: set[_Interval] = set()
+        #: The steps with which it has compared the counter.
+        self.thresholds: set[int] = set()
+
+    def stops_up_to(self, step: int) -> list[int]:
+        """Returns the steps that the script may act on. With ``>``, that is one step later."""
+        multiples = [stop for one in self.intervals for stop in one.stops_up_to(step)]
+        compared = [stop for one in self.thresholds for stop in (one, one + 1) if stop <= step]
+        return multiples + compared
+
+
+def _watched(compare: Callable[[int, Any], bool]) -> Callable[[_Probe, object], bool]:
+    def method(probe: _Probe, other: object) -> bool:
+        if type(other) is int:
+            probe.tests.thresholds.add(other - probe.offset)
+        return compare(int(probe), other)
+
+    return method
 
 
 class _Probe(int):
-    """An ``int`` that reports each ``%`` on itself, and on the numbers that are added to it."""
+    """An ``int`` that records each ``%`` and each comparison, also after an addition.
 
-    report: Callable[[int, int], None]
+    Trick: it stands in for the counter, so it sees tests that only the script knows of.
 
-    def __new__(cls, value: int, report: Callable[[int, int], None]) -> _Probe:
+    Args:
+        offset: By how much the value exceeds the step that the counter stands for.
+    """
+
+    offset: int
+    tests: _Tests
+
+    def __new__(cls, value: int, offset: int, tests: _Tests) -> _Probe:
         probe = super().__new__(cls, value)
-        probe.report = report
+        probe.offset = offset
+        probe.tests = tests
         return probe
 
     def __add__(self, other: int) -> int:
-        total = int(self) + other
-        return _Probe(total, self.report) if type(total) is int else total
+        if type(other) is not int:
+            return int(self) + other
+        return _Probe(int(self) + other, self.offset + other, self.tests)
 
     def __mod__(self, period: int) -> int:
-        if isinstance(period, int) and period > 1:
-            self.report(int(self), period)
+        if type(period) is int and period > 1:
+            self.tests.intervals.add(_Interval(period, self.offset))
         return int(self) % period
+
+    __eq__ = _watched(operator.eq)
+    __ne__ = _watched(operator.ne)
+    __lt__ = _watched(operator.lt)
+    __le__ = _watched(operator.le)
+    __gt__ = _watched(operator.gt)
+    __ge__ = _watched(operator.ge)
+    __hash__ = int.__hash__
 
     def __reduce__(self) -> tuple[type[int], tuple[int]]:
         return int, (int(self),)
@@ -63,9 +111,9 @@ class StepCounter:
     def __init__(self, name: str, step: int) -> None:
         self.step = step
         self._name = name
-        self._intervals: set[_Interval] = set()
-        #: Whether the script has been watched as the main process, and as another one. Some of
-        #: its tests come after a guard for the main process.
+        self._tests = _Tests()
+        #: The roles in which the script has been watched since it last passed a threshold. Some of
+        #: its tests stand behind a guard for the main process, or for the end of a warm-up.
         self._watched_roles: set[bool] = set()
 
     def show(self, variables: Variables) -> None:
@@ -74,7 +122,7 @@ class StepCounter:
 
     def check(self, variables: Variables) -> None:
         """Refuses a script that counts anything else. Call it between two batches."""
-        if variables.read()[self._name] != self.step:
+        if self._read(variables) != self.step:
             raise self._counts_something_else()
 
     def advance(self, variables: Variables, clock: float, limit: int, is_main: bool) -> None:
@@ -87,30 +135,32 @@ class StepCounter:
             limit: The highest value that the script may see.
         """
         # Most scripts count after the optimizer's step, and some before it.
-        still_to_count = self.step + 1 - variables.read()[self._name]
+        still_to_count = self.step + 1 - self._read(variables)
         if still_to_count not in (0, 1):
             raise self._counts_something_else()
 
+        if self.step - 1 in self._tests.thresholds:
+            self._watched_roles.clear()
         if is_main in self._watched_roles:
-            self.step = min(self._next_step(int(clock + TOLERANCE), limit), limit)
+            self.step = min(self._next_step(min(int(clock + TOLERANCE), limit)), limit)
             variables.write(self._name, self.step - still_to_count)
         else:
             self._watched_roles.add(is_main)
             self.step = min(self.step + 1, limit)
-            variables.write(self._name, _Probe(self.step - still_to_count, self._add_interval))
+            probe = _Probe(self.step - still_to_count, -still_to_count, self._tests)
+            variables.write(self._name, probe)
 
-    def _next_step(self, reached: int, limit: int) -> int:
-        reached = min(reached, limit)
-        if reached <= self.step:
-            # A worker with small batches may not have advanced the run. If its counter stayed on
-            # a checkpoint's number, the script would save that again.
-            is_stop = any(one.last_step_up_to(self.step) == self.step for one in self._intervals)
-            return self.step + 1 if is_stop else self.step
-        stops = [one.last_step_up_to(reached) for one in self._intervals]
-        return min((stop for stop in stops if stop > self.step), default=reached)
+    def _read(self, variables: Variables) -> int:
+        return int(variables.read()[self._name])
 
-    def _add_interval(self, tested: int, period: int) -> None:
-        self._intervals.add(_Interval(period, offset=tested - self.step))
+    def _next_step(self, reached: int) -> int:
+        if reached > self.step:
+            stops = self._tests.stops_up_to(reached)
+            return min((stop for stop in stops if stop > self.step), default=reached)
+        # A worker with small batches may not have advanced the run. If its counter stayed on a
+        # checkpoint's number, the script would save that again.
+        is_at_stop = self.step in self._tests.stops_up_to(self.step)
+        return self.step + 1 if is_at_stop else self.step
 
     def _counts_something_else(self) -> OtherScriptError:
         return OtherScriptError(f"its {self._name} does not count the optimizer's steps")

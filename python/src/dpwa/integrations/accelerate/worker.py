@@ -6,6 +6,7 @@ import atexit
 import os
 import sys
 from collections.abc import Iterator
+from multiprocessing.sharedctypes import Synchronized
 from typing import TYPE_CHECKING, Any, Callable
 
 import torch
@@ -107,7 +108,8 @@ class ScriptWorker:
         steps_before = self._steps
         try:
             yield from self._checked(self._loader.epoch_of_run(self._epoch))
-            while self._steps > steps_before and self._is_last_epoch() and not self.has_ended:
+            # The counter may be behind the run, and the script derives its epoch from it.
+            while self._steps > steps_before and self._counter.step < self._last_step_of_epoch():
                 yield from self._checked(self._loader.epoch_of_run(self._epoch))
         finally:
             # Without a step, the script has only looked at its data.
@@ -117,9 +119,12 @@ class ScriptWorker:
     def _is_last_epoch(self) -> bool:
         return self._epoch + 1 >= self._script.epochs
 
+    def _last_step_of_epoch(self) -> int:
+        return min((self._epoch + 1) * self._script.steps_per_epoch, self._script.steps)
+
     def _is_complete_at(self, step: float) -> bool:
         """Returns whether the run had completed the script's epoch at a global step."""
-        return step + TOLERANCE >= (self._epoch + 1) * self._script.steps_per_epoch
+        return step + TOLERANCE >= self._last_step_of_epoch()
 
     def _is_skipped(self) -> bool:
         script = self._script
@@ -199,9 +204,15 @@ class ScriptWorker:
             raise OtherScriptError("it does not step its scheduler after each optimizer step")
 
     def _show_progress(self) -> None:
-        bar = self._variables.read().get("progress_bar")
+        """Updates the script's other counters. It adds 1 to each of them later."""
+        values = self._variables.read()
+        bar = values.get("progress_bar")
         if bar is not None and getattr(bar, "total", None) == self._script.steps:
-            bar.n = self._counter.step - 1  # the script adds 1
+            bar.n = self._counter.step - 1
+        # kohya saves this shared value in its state, and derives the epoch of a resume from it.
+        shared_step = values.get("current_step")
+        if isinstance(shared_step, Synchronized):
+            shared_step.value = self._counter.step - 1
 
     def _show_role(self) -> None:
         """kohya reads this flag only once. If that worker were lost, nobody would save."""
