@@ -53,6 +53,14 @@ class Average:
             weight.data.copy_(shadow)
 
 
+class LazyMapping(dict):
+    def values(self):
+        raise ImportError("Like the MODEL_MAPPING of transformers, it must not be read.")
+
+
+MODEL_MAPPING = LazyMapping()
+
+
 class FileTracker(GeneralTracker):
     name = "file"
     requires_logging_directory = False

@@ -207,8 +207,10 @@ class Screens(InFolder):
 
     def assert_quiet(self, name, terminal):
         messages = own_messages(self.assert_screen(name, terminal))
-        self.assertRegex(messages[2], "^Done: ")
-        self.assertLessEqual(len(messages), 6)
+        # With a token, one more line names this machine's workers, and one the relay's copy.
+        first_lines, last_lines = (3, 5) if "token" in name else (2, 4)
+        self.assertRegex(messages[first_lines], "^Done: ")
+        self.assertLessEqual(len(messages), first_lines + last_lines)
 
     def assert_quiet_on_one_machine(self, name, command):
         terminal = self.dpwa("pc", "run", "--workers", "2", "--", *command)

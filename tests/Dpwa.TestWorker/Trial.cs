@@ -9,7 +9,7 @@ internal static class Trial
     /// <param name="targets">One for each training.</param>
     /// <param name="fate">
     /// "fails" to exit with 1 after the last merge; "crashes" to exit within the last training, at the first start of the command;
-    /// "waits" to stay in it until the file <c>go</c> exists; otherwise, null.
+    /// "waits" to stay in it until the file <c>go</c> exists; "misuses" to make a call that Dpwa rejects; otherwise, null.
     /// </param>
     public static int Run(int[] targets, string? fate)
     {
@@ -47,6 +47,8 @@ internal static class Trial
                 LineLogs.Say($"trains {target}");
             if (fate == "crashes" && Environment.GetEnvironmentVariable("DPWA_RESTART_COUNT") == "0")
                 return false;
+            if (fate == "misuses")
+                worker.Bootstrap(x);
             while (fate == "waits" && steps > 10 && !File.Exists("go"))
                 Thread.Sleep(20);
         }

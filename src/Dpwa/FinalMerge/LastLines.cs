@@ -45,7 +45,7 @@ internal static class LastLines
         foreach (MessageLine line in WhereModelIs(run))
             yield return line;
         if (run is { KeptAs: { } name, IsFinal: true })
-            yield return Information($"To get the relay's copy: dpwa pull TOKEN FILE{(name is "" ? "" : $" --run {name}")}");
+            yield return Information($"To get the relay's copy: dpwa pull TOKEN model.safetensors{(name is "" ? "" : $" --run {name}")}");
     }
 
     /// <summary>Returns what the other workers have added to the fastest one; null if that is not known.</summary>

@@ -96,6 +96,17 @@ public sealed class SeveralProgramsTests : TokenTest
         }
     }
 
+    [Fact]
+    public async Task A_call_that_Dpwa_rejects_in_the_loop_is_an_error_and_no_crash()
+    {
+        await using DpwaProcess dpwa = Run("machine", "trial 1 misuses", "--workers", "1");
+
+        Assert.Equal(1, await dpwa.ExitCodeAsync());
+        Assert.Contains("Training has already started", dpwa.OutputText + dpwa.ErrorText);
+        Assert.Equal(1, Count(dpwa, "w1 failed: exit code 1"));
+        Assert.DoesNotContain("   at ", dpwa.OutputText + dpwa.ErrorText);
+    }
+
     private static int Count(DpwaProcess dpwa, string text) => dpwa.Output.All.Count(line => line.Contains(text));
 
     private DpwaProcess Run(string machine, string script, params string[] options)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, cast
 
 import torch
 
@@ -68,9 +68,10 @@ def _tensors_in(value: object) -> list[torch.Tensor]:
     """Returns the parameters of a module, or the tensors of a dict or a list that has only such."""
     if isinstance(value, torch.nn.Module):
         return list(value.parameters())
-    if not isinstance(value, (dict, list)):
+    # A subclass may be lazy. The MODEL_MAPPING of transformers would import all its models.
+    if type(value) not in (dict, OrderedDict, list):
         return []
-    entries = value.values() if isinstance(value, dict) else value
+    entries = value.values() if isinstance(value, dict) else cast("list[Any]", value)
     are_tensors = all(isinstance(one, torch.Tensor) for one in entries)
     return list(entries) if are_tensors else []
 
