@@ -27,6 +27,8 @@ def parse_args():
     parser.add_argument("--output_dir", default="out")
     parser.add_argument("--samples", type=int, default=404)
     parser.add_argument("--max_train_steps", type=int, default=140)
+    parser.add_argument("--num_train_epochs", type=int, help="replaces max_train_steps")
+    parser.add_argument("--large", default="", help="the worker with twice the batch size")
     parser.add_argument("--gradient_accumulation_steps", type=int, default=2)
     parser.add_argument("--save_interval", type=int, default=40)
     parser.add_argument("--resume", choices=["continue", "skip", "kohya"])
@@ -99,6 +101,12 @@ def main(args):
         os.makedirs(args.output_dir, exist_ok=True)
         accelerator.init_trackers("template")
 
+    batch_size = 8 if args.large == WORKER else 4
+    loader = DataLoader(range(args.samples), batch_size, shuffle=True)
+    steps_per_epoch = math.ceil(len(loader) / accumulation)
+    if args.num_train_epochs:
+        args.max_train_steps = args.num_train_epochs * steps_per_epoch
+
     torch.manual_seed(0)
     model = torch.nn.Linear(4, 1)
     average = Average(model.parameters())
@@ -107,10 +115,10 @@ def main(args):
     scheduler = torch.optim.lr_scheduler.LambdaLR(
         optimizer, lambda step: 1 - step / args.max_train_steps
     )
-    loader = DataLoader(range(args.samples), batch_size=4, shuffle=True)
     model, optimizer, loader, scheduler = accelerator.prepare(model, optimizer, loader, scheduler)
+    if args.deviation == "two-optimizers":
+        accelerator.prepare(torch.optim.SGD(model.parameters(), lr=0.1))
     latents_cache = list(loader) if args.deviation == "cache" else []
-    steps_per_epoch = math.ceil(len(loader) / accumulation)
     num_train_epochs = math.ceil(args.max_train_steps / steps_per_epoch)
 
     global_step = first_epoch = batches_to_skip = 0
@@ -136,7 +144,8 @@ def main(args):
                 accelerator.backward(loss)
                 rate = scheduler.get_last_lr()[0]
                 note("steps", step=global_step, epoch=epoch, rate=rate, samples=numbers.tolist())
-                optimizer.step()
+                if args.deviation != "fused-backward":
+                    optimizer.step()
                 if args.deviation != "epoch-scheduler":
                     scheduler.step()
                 optimizer.zero_grad()

@@ -216,6 +216,14 @@ class HardRuns(Scripts):
         self.assertEqual(80, min(step["step"] for step in self.notes("steps")))
         self.assert_one_model_is_saved(by="w1")
 
+    def test_workers_with_different_batch_sizes_share_the_epochs(self):
+        self.train_alone("--num_train_epochs", "3")
+        self.train("--num_train_epochs", "3", "--large", "w2")
+
+        self.assert_samples_of_one_process()
+        self.assertEqual(self.files("alone"), self.files())
+        self.assert_one_model_is_saved(by="w1", steps=3 * 51)
+
     def test_epochs_of_a_single_step_are_shared_too(self):
         self.train_alone("--samples", "8")
         self.train("--samples", "8")
@@ -251,6 +259,20 @@ class Refusals(Scripts):
 
     def test_a_scheduler_that_is_not_stepped_with_the_optimizer(self):
         self.assert_refused("epoch-scheduler", "it does not step its scheduler", most_steps=3)
+
+    def test_an_optimizer_that_steps_within_the_backward_pass(self):
+        self.assert_refused("fused-backward", "it takes no optimizer step after 2", most_steps=2)
+
+    def test_two_optimizers(self):
+        self.assert_refused("two-optimizers", "it has prepared 2 optimizers", most_steps=1)
+
+    def test_several_processes_in_one_worker(self):
+        torchrun = ["-m", "torch.distributed.run", "--standalone", "--nproc-per-node", "2", SCRIPT]
+        run = self.launch(program=torchrun)
+
+        self.assertEqual(1, run.returncode, run.stdout)
+        self.assertIn("this worker consists of 2 processes", run.stdout)
+        self.assertEqual([], self.notes("saves"))
 
     def test_a_moving_average_by_hand(self):
         self.assert_refused("own-average", "it updates own_average", most_steps=3)

@@ -98,7 +98,7 @@ public sealed class InviteTests : TokenTest
         Assert.Contains("Check that 'dpwa relay' or a worker runs there", (await DpwaAsync("pull", token, file)).ErrorText);
         await using DpwaProcess relay = StartOn("relay", "relay", token, "--keep", "kept");
         await relay.Output.FirstAsync(line => line.Contains("listens"));
-        Assert.Contains("has none. 'dpwa runs' lists the runs", (await DpwaAsync("pull", token, file)).ErrorText);
+        Assert.Contains("the run has no model yet", (await DpwaAsync("pull", token, file)).ErrorText);
         Folder.Write("end", "");
         await using DpwaProcess both = Start("both", "--join", token, "--local", "2");
         Assert.Equal(0, await both.ExitCodeAsync());
