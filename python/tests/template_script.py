@@ -111,7 +111,7 @@ def main(args):
     model = torch.nn.Linear(4, 1)
     average = Average(model.parameters())
     own_average = copy.deepcopy(model.state_dict() if args.deviation == "dict-average" else model)
-    optimizer = torch.optim.AdamW(model.parameters(), lr=0.02)
+    optimizer = torch.optim.AdamW(model.parameters(), lr=0.08)
     scheduler = torch.optim.lr_scheduler.LambdaLR(
         optimizer, lambda step: 1 - step / args.max_train_steps
     )

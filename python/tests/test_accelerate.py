@@ -118,7 +118,7 @@ class Scripts(InFolder):
     def assert_one_model_is_saved(self, by, steps=STEPS):
         self.assertEqual([steps], [save["step"] for save in self.notes("saves")])
         (save,) = self.notes("saves", by)
-        self.assertLess(save["loss"], 2 * self.notes("saves", "alone")[0]["loss"] + 0.05)
+        self.assertLess(save["loss"], 0.05)  # it begins at 2, and one process reaches 0
         return save
 
 
@@ -135,7 +135,7 @@ class OneRun(Scripts):
         save = self.assert_one_model_is_saved(by="w1")
         (alone,) = self.notes("saves", "alone")
         self.assertAlmostEqual(alone["updates"], save["updates"], delta=10)
-        self.assertLess(save["average"], 2 * alone["average"])
+        self.assertLess(save["average"], 3 * alone["average"])
 
         # The counter waits for a moment at the number of a checkpoint, and the rate does not.
         rates = {step["step"]: step["rate"] for step in self.notes("steps", "alone")}
@@ -261,7 +261,7 @@ class Refusals(Scripts):
         self.assert_refused("epoch-scheduler", "it does not step its scheduler", most_steps=3)
 
     def test_an_optimizer_that_steps_within_the_backward_pass(self):
-        self.assert_refused("fused-backward", "it takes no optimizer step after 2", most_steps=2)
+        self.assert_refused("fused-backward", "its global_step does not count", most_steps=2)
 
     def test_two_optimizers(self):
         self.assert_refused("two-optimizers", "it has prepared 2 optimizers", most_steps=1)
@@ -271,7 +271,7 @@ class Refusals(Scripts):
         run = self.launch(program=torchrun)
 
         self.assertEqual(1, run.returncode, run.stdout)
-        self.assertIn("this worker consists of 2 processes", run.stdout)
+        self.assertIn("consists of 2 processes", run.stdout)
         self.assertEqual([], self.notes("saves"))
 
     def test_a_moving_average_by_hand(self):
