@@ -9,6 +9,7 @@ import importlib.util
 import multiprocessing
 import os
 import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -71,6 +72,18 @@ class InFolder(unittest.TestCase):
         policies = "" if self.method == "sparse" else "policies: {outlier_filter: false}\n"
         config.write_text(cluster(workers, f"method: {self.method}\n{policies}{settings}"))
         return config
+
+    def dpwa_run(self, *arguments, **variables):
+        """Runs ``dpwa run`` in the folder, and returns the ended process with all its output."""
+        return subprocess.run(
+            [sys.executable, "-m", "dpwa", "run", "--no-pin", *arguments],
+            cwd=self.folder,
+            env={**os.environ, "XDG_DATA_HOME": str(self.folder / "data"), **variables},
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=TIMEOUT,
+        )
 
     def team(self, workers, is_oracle=False, settings="", world_size=None):
         """Returns some or all workers of a run of Dpwa.

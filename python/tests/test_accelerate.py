@@ -3,7 +3,6 @@
 import collections
 import itertools
 import json
-import os
 import subprocess
 import sys
 import unittest
@@ -77,16 +76,7 @@ class Counter(unittest.TestCase):
 
 class Scripts(InFolder):
     def launch(self, *arguments, options=(), program=(SCRIPT,)):
-        launcher = [sys.executable, "-m", "dpwa", "run", "--workers", "2", "--no-pin", *options]
-        return subprocess.run(
-            [*launcher, "--", sys.executable, *program, *arguments],
-            cwd=self.folder,
-            env={**os.environ, "XDG_DATA_HOME": str(self.folder / "data")},
-            text=True,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            timeout=TIMEOUT,
-        )
+        return self.dpwa_run("--workers", "2", *options, "--", sys.executable, *program, *arguments)
 
     def train(self, *arguments, **options):
         run = self.launch(*arguments, **options)

@@ -3,13 +3,12 @@
 import collections
 import json
 import os
-import subprocess
 import sys
 
 import markers
 import torch
 import unchanged
-from teams import TIMEOUT, InFolder, Net, Settings, needs, weights_in
+from teams import InFolder, Net, Settings, needs, weights_in
 from torch.utils.data import DataLoader
 
 import dpwa
@@ -30,26 +29,7 @@ for step in range(100):
 
 class Unchanged(InFolder):
     def launch(self, *command, **variables):
-        return subprocess.run(
-            [
-                sys.executable,
-                "-m",
-                "dpwa",
-                "run",
-                "--workers",
-                "2",
-                "--no-pin",
-                "--",
-                sys.executable,
-                *command,
-            ],
-            cwd=self.folder,
-            env={**os.environ, "XDG_DATA_HOME": str(self.folder / "data"), **variables},
-            text=True,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            timeout=TIMEOUT,
-        )
+        return self.dpwa_run("--workers", "2", "--", sys.executable, *command, **variables)
 
     def assert_one_training(self, run, final, returning=1):
         self.assertEqual(0, run.returncode, run.stdout)

@@ -4,8 +4,6 @@ LaunchedProgramTests.cs and SeveralProgramsTests.cs test how the trainings are n
 """
 
 import json
-import os
-import subprocess
 import sys
 from pathlib import Path
 
@@ -76,16 +74,7 @@ class Followers(IslandCase):
 
 class Commands(InFolder):
     def launch(self, workers, *command):
-        launcher = [sys.executable, "-m", "dpwa", "run", "--no-pin", "--workers", str(workers)]
-        run = subprocess.run(
-            [*launcher, *command],
-            cwd=self.folder,
-            env={**os.environ, "XDG_DATA_HOME": str(self.folder / "data")},
-            text=True,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            timeout=TIMEOUT,
-        )
+        run = self.dpwa_run("--workers", str(workers), *command)
         self.assertEqual(0, run.returncode, run.stdout)
         return run.stdout
 

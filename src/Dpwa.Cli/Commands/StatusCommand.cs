@@ -45,7 +45,7 @@ internal sealed class StatusCommand : DpwaCommand
     {
         using WatchedRun run = await _target.OpenAsync(arguments, arguments.GetValue(_timeout), DefaultTimeoutSeconds, ct);
         ClusterView view = await run.Watch.AskAsync(ct);
-        if (view.Absence is not null && run.Remote is { } remote && await remote.DescribeEndAsync(ct) is { } end)
+        if (view.Absence is not null && run.Watch.Remote is { } remote && await remote.DescribeEndAsync(ct) is { } end)
             view = view with { Absence = end };
         if (arguments.GetValue(_json)) Json.Print(ViewJson.Of(view, run.Config));
         else Print(view, IsStarting(view, run.Config));

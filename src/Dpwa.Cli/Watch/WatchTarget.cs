@@ -53,7 +53,7 @@ internal sealed class WatchTarget
         string? name = arguments.GetValue(_run);
         RemoteRun remote = await RemoteRun.OpenAsync(token, name, TimeSpan.FromSeconds(timeout ?? RemoteRun.DefaultTimeoutSeconds), ct);
         string title = name is null ? token.Addresses[0].Address : $"{name} at {token.Addresses[0].Address}";
-        return new WatchedRun(title, WorkerNames.AllWorkers(remote.Options), remote.Watch()) { Remote = remote };
+        return new WatchedRun(title, WorkerNames.AllWorkers(remote.Options), remote.Watch());
     }
 
     private bool UsesToken(CommandResult given)
@@ -74,9 +74,6 @@ internal sealed record WatchedRun(string Title, IReadOnlyList<WorkerAddress> Wor
 {
     /// <summary>The path of its configuration; null with a token.</summary>
     public string? Config { get; init; }
-
-    /// <summary>The run of a token; otherwise, null.</summary>
-    public RemoteRun? Remote { get; init; }
 
     public void Dispose() => Watch.Dispose();
 }

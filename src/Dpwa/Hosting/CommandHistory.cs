@@ -97,10 +97,19 @@ internal sealed record CommandHistory
     }
 
     /// <summary>Notes that the current program has begun a training.</summary>
-    public CommandHistory WithTraining(byte number)
+    public CommandHistory WithTraining(byte number) =>
+        IsBefore(number, Latest) ? this : this with { Latest = number, IsCatchingUp = false };
+
+    /// <summary>Returns true if <see cref="Advanced"/> already has this training of this start, or a later training.</summary>
+    public bool KnowsOfProgress(byte number)
     {
-        bool isEarlier = new RunId { Number = number }.Precedes(new RunId { Number = Latest });
-        return isEarlier ? this : this with { Latest = number, IsCatchingUp = false };
+        if (Advanced is null)
+            return false;
+        if (Advanced.Number == number)
+            return Advanced.Start == Start;
+
+        // A restarted command may pass through an earlier training again, on its way to the one that has advanced.
+        return IsBefore(number, Advanced.Number);
     }
 
     /// <summary>Notes that the current program has succeeded.</summary>
@@ -110,6 +119,8 @@ internal sealed record CommandHistory
         programs[Position] = programs[Position] with { Next = next };
         return this with { Programs = programs, Position = Position + 1, Number = next, IsUnfinished = false, RemoteSaver = remoteSaver };
     }
+
+    private static bool IsBefore(byte training, byte other) => new RunId { Number = training }.Precedes(new RunId { Number = other });
 }
 
 [JsonSourceGenerationOptions(JsonSerializerDefaults.Web, GenerationMode = JsonSourceGenerationMode.Metadata)]

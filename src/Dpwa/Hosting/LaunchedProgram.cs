@@ -1,7 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using Dpwa.Configuration;
 using Dpwa.Configuration.Launchers;
-using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Storage;
 using Microsoft.Extensions.Logging;
@@ -23,7 +22,7 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
     public const string Variable = "DPWA_HISTORY";
 
     /// <summary>Below this fraction of its plan, a restarted run may begin again.</summary>
-    public const double MinKeptProgress = 0.05;
+    private const double MinKeptProgress = 0.05;
 
     private readonly Lock _gate = new();
     private FileStream? _lock;
@@ -131,11 +130,7 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
     /// <summary>Notes the progress of a training, so that a later start of the command does not begin it again.</summary>
     public void NoteProgress(byte number, double progress)
     {
-        if (progress < MinKeptProgress)
-            return;
-
-        // A restarted command may pass through an earlier training again, on its way to the one that has advanced.
-        if (_history!.Advanced is { } known && (known.Number == number ? known.Start == start : IsBefore(number, known.Number)))
+        if (progress < MinKeptProgress || _history!.KnowsOfProgress(number))
             return;
         lock (_gate)
             Store(_history with { Advanced = new AdvancedTraining(number, start) });
@@ -175,8 +170,6 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
         bool isFromDpwa = error.Source is "Dpwa" or "Dpwa.TorchSharp";
         return error is DpwaException || (isFromDpwa && error is InvalidOperationException or ArgumentException);
     }
-
-    private static bool IsBefore(byte training, byte other) => new RunId { Number = training }.Precedes(new RunId { Number = other });
 
     private static LaunchedProgram? FromEnvironment()
     {

@@ -60,14 +60,13 @@ class ScriptWorker:
         self._variables = variables
         self._start_trackers = start_trackers
 
-        averages = Averages(variables.read(), script.models)
-        self._loader = _join(script, averages.followed)
+        self._averages = Averages(variables.read(), script.models)
+        self._loader = _join(script, self._averages.followed)
         self._training = self._loader.training
         self._core = self._training.core
         self._core.engine.step_state.has_tracker = any(
             str(tracker) != "tensorboard" for tracker in accelerator.log_with
         )
-        self._averages = averages
 
         #: The global step at which this worker has joined the run.
         self._joined_at = int(self._training.clock + TOLERANCE)
