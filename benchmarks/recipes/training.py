@@ -13,8 +13,8 @@ from tasks import Task
 from torch import nn
 
 import dpwa
-from dpwa.integrations.accumulation import choose_split
-from dpwa.integrations.whole_batch import WholeBatchClipping
+from dpwa._integrations.accumulation import choose_split
+from dpwa._integrations.whole_batch import WholeBatchClipping
 
 ALONE = "one process"
 DDP = "DDP"

@@ -52,7 +52,7 @@ if os.environ.get("DPWA_RANK") == "1":
 
 # On a GPU, this mutant also proves that the self-test uses asynchronous staging.
 DROPS_UPDATES_ON_GPU = """
-from dpwa.adapters._async_staging import AsyncStaging
+from dpwa._adapters.async_staging import AsyncStaging
 AsyncStaging._correct = lambda *_: None
 """
 
@@ -111,7 +111,7 @@ class AsUser(unittest.TestCase):
         for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
                 is_ours = (process / "cwd").readlink().is_relative_to(self.home)
-                if is_ours and b"dpwa.selftest" in (process / "cmdline").read_bytes():
+                if is_ours and re.search(rb"dpwa\._?selftest", (process / "cmdline").read_bytes()):
                     found.append(process.name)
         return found
 

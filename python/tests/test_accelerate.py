@@ -36,8 +36,8 @@ for batch in loader:
 class Counter(unittest.TestCase):
     def steps_that_pass(self, test, clocks):
         """Returns the steps at which a script's test is true, while the run takes these values."""
-        from dpwa.integrations.accelerate.counter import StepCounter
-        from dpwa.integrations.accelerate.variables import Variables
+        from dpwa._integrations.accelerate.counter import StepCounter
+        from dpwa._integrations.accelerate.variables import Variables
 
         global_step = 0
         counter = StepCounter("global_step", 0)

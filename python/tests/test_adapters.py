@@ -829,7 +829,7 @@ class Ranges(unittest.TestCase):
                 nn.Parameter(torch.arange(6.0).view(2, 3).t()),
             ]
         )
-        with alone(net) as worker, mock.patch("dpwa.adapters._staging.PACK_BYTES", 16):
+        with alone(net) as worker, mock.patch("dpwa._adapters.staging.PACK_BYTES", 16):
             ranges = [elements(0, 0, 15), elements(1, 0, 6)]
             expected = [(2 * tensor).tolist() for tensor in net]
             worker.core._load(ranges)
@@ -861,7 +861,7 @@ class Ranges(unittest.TestCase):
         self,
     ):
         net = nn.Linear(3, 4)
-        with alone(net) as worker, mock.patch("dpwa.adapters._staging.KEPT_BYTES", 16):
+        with alone(net) as worker, mock.patch("dpwa._adapters.staging.KEPT_BYTES", 16):
             net.double()
             whole = [elements(0, 0, 5), elements(0, 5, 12), elements(1, 0, 4)]
             worker.core._load(whole)
@@ -1324,6 +1324,7 @@ class Loading(unittest.TestCase):
         file = io.BytesIO()
         torch.save(self.net, file)
         self.assertNotIn(b"dpwa.adapters", file.getvalue())
+        self.assertNotIn(b"dpwa._adapters", file.getvalue())
         for other in (
             copy.deepcopy(self.net),
             torch.load(io.BytesIO(file.getvalue()), weights_only=False),

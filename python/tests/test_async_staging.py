@@ -16,9 +16,9 @@ from test_adapters import cluster
 from torch import nn
 
 import dpwa
+from dpwa._adapters import async_staging
 from dpwa._native.abi import ADD, ADD_TO_VARIANCE, READ, UPDATE
 from dpwa._native.staging import Range
-from dpwa.adapters import _async_staging
 
 pytestmark = markers.gpu_gate
 
@@ -108,12 +108,12 @@ class Streams(unittest.TestCase):
     EXPECTED = [[1, 11, 21, 1], [12, 22, 42, 2]], [22, 42, 2, 2], [0.5, 0.25]
 
     def test_reads_and_additions_keep_their_order_and_a_variance_is_at_most_halved(self):
-        self.assertEqual(self.EXPECTED, run_steps(_async_staging))
+        self.assertEqual(self.EXPECTED, run_steps(async_staging))
 
     def test_a_job_of_sparse_gossip_reads_into_the_buffer_of_its_additions_after_its_updates(self):
         weight = torch.zeros(3, 2, device="cuda").t()
         arrivals = []
-        staging = _async_staging.AsyncStaging([torch.float32], arrivals.append)
+        staging = async_staging.AsyncStaging([torch.float32], arrivals.append)
         torch.cuda.synchronize()
         staging.offer([weight], count=4)
         hosts = [host.view(torch.float32) for host in staging._hosts]
@@ -143,10 +143,10 @@ class Streams(unittest.TestCase):
     def test_each_mutant_is_caught(self):
         for name, (line, replacement) in MUTANTS.items():
             with self.subTest(name):
-                source = inspect.getsource(_async_staging)
+                source = inspect.getsource(async_staging)
                 mutant = types.ModuleType("mutant")
                 self.assertEqual(1, source.count(line))
-                mutant.__package__ = _async_staging.__package__
+                mutant.__package__ = async_staging.__package__
                 exec(source.replace(line, replacement), vars(mutant))
                 try:
                     is_wrong = run_steps(mutant) != self.EXPECTED
@@ -154,7 +154,7 @@ class Streams(unittest.TestCase):
                     is_wrong = GPU.races > 0
                 self.assertTrue(is_wrong)
                 forget_races()
-                self.assertEqual(self.EXPECTED, run_steps(_async_staging))
+                self.assertEqual(self.EXPECTED, run_steps(async_staging))
 
 
 @simulated

@@ -106,8 +106,8 @@ class Batches(unittest.TestCase):
             self.assertIn("Batches: 63 of 63 read", str(loader.training.summary))
 
     def test_a_sampler_has_the_length_that_the_run_has_agreed_on(self):
+        from dpwa._data.orders import SamplerOrder
         from dpwa._worker.core import Drawn
-        from dpwa.data._orders import SamplerOrder
 
         for own in 20, 21:
             sampler = [[number] for number in range(own)]
@@ -124,7 +124,7 @@ class Batches(unittest.TestCase):
             self.assertEqual([[19], [0], [5]], SamplerOrder(sampler, sampler, None).look_up(drawn))
 
     def test_prefetching_is_limited_only_where_peers_can_take_over_batches(self):
-        from dpwa.data import divide
+        from dpwa._data import divide
 
         whole = DataLoader(range(100), num_workers=2, prefetch_factor=256)
         loaders = [

@@ -19,10 +19,10 @@ from test_main_process import BEST, callback, in_turn, take_over
 from test_scripts import NUMBERS, heard, module_of, trainer_of
 from torch.utils.data import DataLoader
 
+from dpwa._integrations import files, history
 from dpwa._native import abi, received
+from dpwa._schedules.transfer import TransferredState
 from dpwa._worker.core import WorkerCore
-from dpwa.integrations import files, history
-from dpwa.schedules._transfer import TransferredState
 
 NOT_NAMES = [
     "..",
@@ -124,7 +124,7 @@ class CallbackState(unittest.TestCase):
 
     @needs("transformers", "accelerate")
     def test_an_honest_log_with_many_metrics_is_shortened_to_fit(self):
-        from dpwa.integrations.transformers.callbacks import recent_entries
+        from dpwa._integrations.transformers.callbacks import recent_entries
 
         metrics = {f"rewards/{'long_name_' * 20}{index}": 0.5 for index in range(10)}
         log = [dict(metrics, step=step) for step in range(5000)]
@@ -133,7 +133,7 @@ class CallbackState(unittest.TestCase):
 
     @needs("transformers", "accelerate")
     def test_a_callback_of_the_trainer_takes_nothing_that_its_checkpoint_could_not_store(self):
-        from dpwa.integrations.transformers.callbacks import _part_of
+        from dpwa._integrations.transformers.callbacks import _part_of
 
         for value in (torch.tensor(1.0), {1.0}):
             careless = Careless()

@@ -54,10 +54,10 @@ def graph():
 class Imports(unittest.TestCase):
     def test_the_graph_has_every_kind_of_import(self):
         imports = graph()
-        self.assertLessEqual({"dpwa.launch", "dpwa.data"}, imports["dpwa.training"])
+        self.assertLessEqual({"dpwa.launch", "dpwa._data"}, imports["dpwa.training"])
         self.assertIn("dpwa._native.abi", imports["dpwa._training.core"])
         # Inside a function.
-        self.assertIn("dpwa.integrations.transformers", imports["dpwa.integrations.auto"])
+        self.assertIn("dpwa._integrations.transformers", imports["dpwa._integrations.auto"])
         # Under TYPE_CHECKING.
         self.assertIn("dpwa.loop", imports["dpwa"])
 
@@ -74,6 +74,28 @@ class Imports(unittest.TestCase):
         graphlib.TopologicalSorter(parts).prepare()
 
 
+class PrivateModules(unittest.TestCase):
+    """A module is private if it lies in a package whose name begins with an underscore."""
+
+    def test_only_the_subpackages_of_dpwa_begin_with_an_underscore(self):
+        marked = {name for name in MODULES if re.search(r"\._[a-z]\w*$", name)}
+        subpackages = {f"dpwa.{path.parent.name}" for path in SOURCES.glob("dpwa/_*/__init__.py")}
+        self.assertEqual(subpackages, marked)
+
+    def test_each_other_module_has_a_docstring_and_lists_only_documented_names(self):
+        index = (PROJECT.parent / "docs/reference/python-api.md").read_text(encoding="utf-8")
+        listed = set()
+        for name, path in MODULES.items():
+            if name.startswith("dpwa._"):
+                continue
+            tree = ast.parse(path.read_text(encoding="utf-8"))
+            self.assertTrue(ast.get_docstring(tree), name)
+            lists = [node for node in tree.body if ast.unparse(node).startswith("__all__")]
+            self.assertEqual(1, len(lists), f"{name} is public, so it needs __all__")
+            listed.update(ast.literal_eval(lists[0].value))
+        self.assertEqual(set(re.findall(r"^\| `dpwa[\w.]*\.(\w+)`", index, re.MULTILINE)), listed)
+
+
 class Callers(unittest.TestCase):
     def test_only_one_module_inspects_the_stack(self):
         """An answer that depends on who asks is wrong for the next caller.
@@ -84,7 +106,7 @@ class Callers(unittest.TestCase):
             r"\b(_getframe|currentframe|f_back|getouterframes|inspect\.stack|(extract|format|walk)_stack)\b"
         )
         self.assertEqual(
-            ["dpwa.integrations.accelerate.variables"],
+            ["dpwa._integrations.accelerate.variables"],
             [
                 name
                 for name, path in MODULES.items()

@@ -89,7 +89,7 @@ class Precedence(InFolder):
 
     @needs()
     def test_an_integration_divides_the_accumulation_by_a_variable_unless_it_has_an_argument(self):
-        from dpwa.integrations.session import Session
+        from dpwa._integrations.session import Session
 
         def split(**options):
             session = Session(name="w1", config_file=cluster(2), **options)
@@ -101,8 +101,8 @@ class Precedence(InFolder):
 
     @needs()
     def test_none_keeps_the_default_of_an_integration(self):
-        from dpwa.data import Feed
-        from dpwa.integrations.session import Session
+        from dpwa._data import Feed
+        from dpwa._integrations.session import Session
 
         net = nn.Linear(1, 1)
         net.bias.requires_grad_(False)

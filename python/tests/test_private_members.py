@@ -152,8 +152,8 @@ class Tables(unittest.TestCase):
         from lightning.pytorch.strategies import DDPStrategy, SingleDeviceStrategy
         from transformers.trainer_callback import CallbackHandler
 
-        from dpwa.integrations.lightning import bases, strategy
-        from dpwa.integrations.transformers import events
+        from dpwa._integrations.lightning import bases, strategy
+        from dpwa._integrations.transformers import events
 
         ours = strategy.DpwaStrategy, bases.AllRanks, bases.OneProcess, events.RunEvents
         theirs = {*dir(DDPStrategy()), *dir(SingleDeviceStrategy()), *dir(CallbackHandler)}

@@ -23,8 +23,8 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
+from dpwa._data.position import Position
 from dpwa.adapters.numpy import DpwaNumpyAdapter
-from dpwa.data._position import Position
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 

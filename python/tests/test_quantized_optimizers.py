@@ -15,7 +15,7 @@ from torch import nn
 
 import dpwa
 from dpwa._native import abi
-from dpwa.schedules._factor import StepRates
+from dpwa._schedules.factor import StepRates
 
 pytestmark = markers.qlora
 

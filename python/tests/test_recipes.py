@@ -18,9 +18,9 @@ from torch.optim.swa_utils import AveragedModel
 from torch.utils.data import DataLoader
 
 import dpwa
+from dpwa._integrations.accumulation import choose_split
 from dpwa._native import abi
-from dpwa.integrations.accumulation import choose_split
-from dpwa.schedules._factor import StepRates
+from dpwa._schedules.factor import StepRates
 
 # An epoch has 83 batches, so its last step is short.
 SAMPLES = 166

@@ -30,7 +30,7 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
-from dpwa.data._hashes import fields_of
+from dpwa._data.hashes import fields_of
 
 pytestmark = markers.versions
 

@@ -9,7 +9,7 @@ from teams import needs
 from test_adapters import Warnings
 from torch.optim import lr_scheduler as lr
 
-from dpwa.schedules._follow import RunLength, Schedule
+from dpwa._schedules.follow import RunLength, Schedule
 
 STEPS = 192  # per worker
 

@@ -6,9 +6,9 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from dpwa.selftest import _job
-from dpwa.selftest._environment import anonymize, create_environment
-from dpwa.selftest._results import Result, find_problem
+from dpwa._selftest import job
+from dpwa._selftest.environment import anonymize, create_environment
+from dpwa._selftest.results import Result, find_problem
 
 
 def result(accuracy, *from_peer):
@@ -62,8 +62,8 @@ class Jobs(unittest.TestCase):
             mock.patch.dict(os.environ, PYTHONPATH=folder),
         ):
             Path(folder, "sitecustomize.py").write_text(f"import os, signal\n{code}")
-            with self.assertRaises(_job.Failure) as caught:
-                _job.Job(Path(folder, "job"), "devices", method=method).run(
+            with self.assertRaises(job.Failure) as caught:
+                job.Job(Path(folder, "job"), "devices", method=method).run(
                     Result, lambda steps: None
                 )
         return caught.exception
@@ -81,5 +81,5 @@ class Jobs(unittest.TestCase):
         self.assertIn("without a result", str(self.failure_of("os._exit(0)")))
 
     def test_a_hanging_program_fails(self):
-        with mock.patch.object(_job, "STALL_SECONDS", 0):
+        with mock.patch.object(job, "STALL_SECONDS", 0):
             self.assertIn("hangs", str(self.failure_of("signal.pause()")))

@@ -14,8 +14,8 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from dpwa._native import abi
-from dpwa.schedules._factor import StepRates
-from dpwa.schedules._slope import SAMPLE_SIZE, SlopeProbe
+from dpwa._schedules.factor import StepRates
+from dpwa._schedules.slope import SAMPLE_SIZE, SlopeProbe
 
 
 def slope_after(optimizer, move):

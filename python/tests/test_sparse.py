@@ -12,8 +12,8 @@ from devices import DEVICE, GPU
 from test_adapters import cluster, together
 from torch import nn
 
-from dpwa.adapters._shards import Shard
-from dpwa.adapters._updates import Update, apply_updates
+from dpwa._adapters.shards import Shard
+from dpwa._adapters.updates import Update, apply_updates
 from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 
 pytestmark = markers.gpu_gate

@@ -37,7 +37,7 @@ RETRY = "counts as its retry"
 
 
 def save_in_turn(me, folder):
-    from dpwa.integrations import followers
+    from dpwa._integrations import followers
 
     def write(path):
         Path(f"written-{me.rank}").touch()

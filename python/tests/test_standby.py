@@ -20,7 +20,7 @@ from dpwa._process.identity import current_training
 
 
 def stand_by(training, keeps_model=False):
-    from dpwa.integrations import (
+    from dpwa._integrations import (
         standby,  # it needs a newer PyTorch than the oldest that discovers these tests
     )
 

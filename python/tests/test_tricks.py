@@ -14,7 +14,7 @@ from teams import needs
 @needs("transformers", "accelerate")
 class Trainer(unittest.TestCase):
     def test_a_checkpoint_never_looks_older_than_the_latest(self):
-        from dpwa.integrations.transformers.main_process import TrainerMainProcess
+        from dpwa._integrations.transformers.main_process import TrainerMainProcess
 
         for step, best, expected in (30, None, 41), (40, 40, 41), (40, 20, 40), (50, 40, 50):
             role = mock.Mock(_latest_step=40)
@@ -23,7 +23,7 @@ class Trainer(unittest.TestCase):
             self.assertEqual(expected, role._trainer.state.global_step)
 
     def test_the_trainer_does_not_rotate_while_it_saves(self):
-        from dpwa.integrations.transformers.main_process import TrainerMainProcess
+        from dpwa._integrations.transformers.main_process import TrainerMainProcess
 
         args = mock.Mock(output_dir="out", save_total_limit=2)
         role = mock.MagicMock(_has_final_checkpoint=False)
@@ -33,7 +33,7 @@ class Trainer(unittest.TestCase):
         self.assertEqual(([None], 2), (limits, args.save_total_limit))
 
     def test_the_trainer_ends_at_the_last_step_of_the_run(self):
-        from dpwa.integrations.transformers.progress import Progress
+        from dpwa._integrations.transformers.progress import Progress
 
         for is_done, expected in (False, 100), (True, 70):
             progress = mock.Mock(_session=mock.Mock(step=70), _training=mock.Mock(done=is_done))
@@ -42,7 +42,7 @@ class Trainer(unittest.TestCase):
             self.assertEqual(expected, state.max_steps)
 
     def test_a_complete_run_replaces_the_epoch(self):
-        from dpwa.integrations.transformers import worker as module
+        from dpwa._integrations.transformers import worker as module
 
         names = ["TrainerMainProcess", "TrainerHistory", "Progress", "internals"]
         for is_done in False, True:
@@ -55,7 +55,7 @@ class Trainer(unittest.TestCase):
             self.assertEqual(is_done, mocks["internals"].replace_epochs.called)
 
     def test_the_final_model_is_pushed_only_after_the_save(self):
-        from dpwa.integrations.transformers import methods
+        from dpwa._integrations.transformers import methods
 
         def save_model(output_dir=None, _internal_call=False):
             events.append("written" if _internal_call else "written and pushed")
@@ -79,7 +79,7 @@ class Lightning(unittest.TestCase):
     def test_the_strategy_gets_the_device_of_the_trainer(self):
         import lightning
 
-        from dpwa.integrations.lightning import strategy as module
+        from dpwa._integrations.lightning import strategy as module
 
         with mock.patch.object(module, "Session"):
             strategy = module.DpwaStrategy()
@@ -87,8 +87,8 @@ class Lightning(unittest.TestCase):
         self.assertEqual([torch.device("cpu")], strategy.parallel_devices)
 
     def test_the_loss_is_recognized_under_any_name(self):
-        from dpwa.integrations.lightning import internals
-        from dpwa.integrations.lightning.loss import RunLoss
+        from dpwa._integrations.lightning import internals
+        from dpwa._integrations.lightning.loss import RunLoss
 
         training = mock.Mock(steps_taken=0)
         training.metrics.loss_since.return_value = 3.0
@@ -101,7 +101,7 @@ class Lightning(unittest.TestCase):
         self.assertEqual([{"error": 3.0, "accuracy": 0.5}], logged)
 
     def test_a_new_main_process_starts_its_progress_bar(self):
-        from dpwa.integrations.lightning.main_process import LightningMainProcess
+        from dpwa._integrations.lightning.main_process import LightningMainProcess
 
         role = mock.Mock()
         LightningMainProcess._start_progress_bar(role)
@@ -109,7 +109,7 @@ class Lightning(unittest.TestCase):
         self.assertEqual(["enable", "on_train_start", "on_train_epoch_start"], calls)
 
     def test_a_resume_lifts_the_limits(self):
-        from dpwa.integrations.lightning.fit import UNLIMITED, Fit
+        from dpwa._integrations.lightning.fit import UNLIMITED, Fit
 
         for checkpoint, expected in (None, 100), ("last.ckpt", UNLIMITED):
             fit = mock.Mock(plan=mock.Mock(steps=100), _trainer=mock.Mock(ckpt_path=checkpoint))
@@ -120,7 +120,7 @@ class Lightning(unittest.TestCase):
             self.assertEqual(expected, loop.max_steps)
 
     def test_signal_handlers_are_restored_before_the_session_finishes(self):
-        from dpwa.integrations.lightning.fit import Fit
+        from dpwa._integrations.lightning.fit import Fit
 
         fit = mock.Mock()
         fit._session.finish.side_effect = fit._trainer._signal_connector.teardown.assert_called_once

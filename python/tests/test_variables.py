@@ -10,7 +10,7 @@ import weakref
 from pathlib import Path
 
 # An import would load the whole package.
-SOURCE = Path(__file__).parents[1] / "src/dpwa/integrations/accelerate/variables.py"
+SOURCE = Path(__file__).parents[1] / "src/dpwa/_integrations/accelerate/variables.py"
 Variables = runpy.run_path(str(SOURCE))["Variables"]
 
 

@@ -16,8 +16,8 @@ from torch.nn.utils import clip_grad_norm_
 from torch.utils.data import DataLoader, SequentialSampler
 
 import dpwa
-from dpwa.integrations.accumulation import DividedBatch
-from dpwa.integrations.whole_batch import WholeBatchClipping, WholeBatchTokens, scale_gradients
+from dpwa._integrations.accumulation import DividedBatch
+from dpwa._integrations.whole_batch import WholeBatchClipping, WholeBatchTokens, scale_gradients
 
 SPLIT = 4
 SAMPLES = 192

@@ -246,8 +246,8 @@ class Counts(unittest.TestCase):
     def test_the_examples_in_the_docstrings_of_counts_and_ranks_are_true(self):
         import doctest
 
+        from dpwa._integrations import counters
         from dpwa._patches import ranks
-        from dpwa.integrations import counters
 
         for module in (counters, ranks):
             results = doctest.testmod(module, verbose=False)
@@ -255,7 +255,7 @@ class Counts(unittest.TestCase):
             self.assertGreater(results.attempted, 0)
 
     def test_every_n_fires_once_for_the_multiples_that_a_step_has_passed(self):
-        from dpwa.integrations.counters import moved
+        from dpwa._integrations.counters import moved
 
         counts = list(
             itertools.accumulate(
@@ -274,7 +274,7 @@ class Counts(unittest.TestCase):
         )
 
     def test_short_periods_alternate_within_the_training_step_although_the_count_moves_by_two(self):
-        from dpwa.integrations.counters import in_step, moved
+        from dpwa._integrations.counters import in_step, moved
 
         self.assertEqual(
             [1, 0, 1, 0], [in_step(moved(2 * own - 2, 2 * own), own) % 2 for own in range(1, 5)]

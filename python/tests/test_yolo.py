@@ -467,7 +467,7 @@ class Parts(InFolder):
         """Returns a worker that has only the parts that a ``RunFolder`` uses."""
         from ultralytics.cfg import get_save_dir
 
-        from dpwa.integrations.ultralytics.folder import RunFolder
+        from dpwa._integrations.ultralytics.folder import RunFolder
 
         args = SimpleNamespace(project=self.folder, name="train", task="detect", exist_ok=False)
         validator = mock.Mock()
@@ -519,8 +519,8 @@ class Parts(InFolder):
         self.assertEqual(0.9, torch.load(self.folder / "train2/weights/best.pt"))
 
     def test_rows_of_a_peer_are_numbers_and_only_fill_gaps(self):
+        from dpwa._integrations.ultralytics.results import Results
         from dpwa._native.received import MalformedError
-        from dpwa.integrations.ultralytics.results import Results
 
         results = Results()
         load = results.history_part().load

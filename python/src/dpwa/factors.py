@@ -7,6 +7,8 @@ from collections.abc import Sequence
 
 from ._native import abi, engine
 
+__all__ = ["StepFactors"]
+
 
 class StepFactors:
     """Adapts an optimizer's settings to the number of workers, for the duration of one step.

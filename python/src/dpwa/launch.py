@@ -18,6 +18,8 @@ from ._process.identity import (
 )
 from ._worker.core import close_finished
 
+__all__ = ["init"]
+
 MPIRUN = ("OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "MV2_COMM_WORLD_SIZE")
 
 # Frameworks create a process group and wrap the model in DistributedDataParallel when they see

@@ -1,5 +1,5 @@
 """The integration for PyTorch Lightning, as either ``lightning`` or ``pytorch_lightning``."""
 
-from .integrations.lightning.strategy import DpwaStrategy
+from ._integrations.lightning.strategy import DpwaStrategy
 
 __all__ = ["DpwaStrategy"]

@@ -13,18 +13,20 @@ import torch
 from torch.utils.data import DataLoader
 
 from . import launch
+from ._data import Feed, divide, length_of, steps_per_epoch
+from ._data.position import TOLERANCE
 from ._native.log import LOGGER
 from ._patches.members import replaced
 from ._process import common_seed, identity
 from ._process.options import with_environment
+from ._schedules.factor import StepRates
 from ._training.batch_counts import BatchCounts
 from ._training.core import Stage
 from ._training.unmarked_steps import UnmarkedSteps
-from .data import Feed, divide, length_of, steps_per_epoch
-from .data._position import TOLERANCE
 from .result import MergeResult
-from .schedules._factor import StepRates
 from .training import Training
+
+__all__ = ["Loader", "join"]
 
 
 def join(

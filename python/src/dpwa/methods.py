@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from numpy.random import Generator
     from numpy.typing import ArrayLike
 
+__all__ = ["OneWayMethod", "WeightBlock"]
+
 
 class OneWayMethod(abc.ABC):
     """The base class for gossip methods that send messages without waiting for a response.

@@ -5,6 +5,8 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
+__all__ = ["Metrics"]
+
 
 class Metrics(NamedTuple):
     """The position of a run and the totals of all its workers.

@@ -8,6 +8,8 @@ from typing import Callable, NamedTuple
 
 from ._native.merge import MergeCore
 
+__all__ = ["MergeResult", "RunSummary", "UpdateResult", "WorkerShare"]
+
 # The values of ``UpdateResult.outcome``, in the order of their numbers in dpwa.h.
 OUTCOMES = ("averaged", "skipped", "no_peer", "timed_out", "rejected", "in_progress", "unreachable")
 

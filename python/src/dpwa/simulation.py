@@ -12,16 +12,18 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple, SupportsFloat
 
+from ._adapters.simulated import SimulatedModel, wrap_model
 from ._native import abi, engine, library
 from ._native.callback import Callback
 from ._worker.core import as_number
-from .adapters._simulated import SimulatedModel, wrap_model
 from .methods import MethodCallback, OneWayMethod
 
 if TYPE_CHECKING:
     from torch.optim import Optimizer
 
-    from .schedules._factor import StepRates
+    from ._schedules.factor import StepRates
+
+__all__ = ["CurvePoint", "LearningCurve", "SimulatedWorker", "simulate"]
 
 MAX_SECONDS = 1e9
 
@@ -69,7 +71,7 @@ class SimulatedWorker:
             own_data_size: The size of this worker's own dataset, as with ``divide_data=False``,
                 or 0 if the workers share one.
         """
-        from .schedules._factor import StepRates
+        from ._schedules.factor import StepRates
 
         self._scaling.rates = StepRates(
             [optimizer], is_scaled=True, measures_slope=not own_data_size

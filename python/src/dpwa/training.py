@@ -10,17 +10,19 @@ from typing import Any
 import torch
 
 from . import launch
+from ._data import Feed, workers_per_step
+from ._data.position import TOLERANCE
 from ._frameworks import tell_of_untested_versions
 from ._process import common_seed
 from ._process.options import with_environment
 from ._training.core import Stage, TrainingCore
 from ._training.recipe import Recipe, as_list, optimizers_for
 from .adapters.pytorch import DpwaPyTorchAdapter
-from .data import Feed, workers_per_step
-from .data._position import TOLERANCE
 from .factors import StepFactors
 from .metrics import Metrics
 from .result import MergeResult, RunSummary
+
+__all__ = ["Training"]
 
 
 class Training:

@@ -1,5 +1,5 @@
 """The integration for the Hugging Face ``Trainer`` and its subclasses."""
 
-from .integrations.transformers import prepare_trainer
+from ._integrations.transformers import prepare_trainer
 
 __all__ = ["prepare_trainer"]

@@ -7,9 +7,11 @@ from collections.abc import Sequence
 
 import torch
 
+from ._adapters.model import describe_tensors
+from ._adapters.names import as_module, named_tensors
 from ._native import abi, engine, library
-from .adapters._model import describe_tensors
-from .adapters._names import as_module, named_tensors
+
+__all__ = ["load_weights"]
 
 
 def load_weights(

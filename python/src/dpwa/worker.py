@@ -11,6 +11,8 @@ from ._native.library import create_plan
 from ._worker.core import WorkerCore
 from .result import MergeResult, UpdateResult
 
+__all__ = ["Worker"]
+
 T = TypeVar("T", bound="Worker")
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import collections
 
+from .._data import Feed
 from .._native.log import LOGGER
-from ..data import Feed
 
 # Before a loop's first step, a prefetching wrapper or a GradScaler that searches for its scale
 # takes the batches of up to this many steps.

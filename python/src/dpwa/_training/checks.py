@@ -9,11 +9,11 @@ from typing import Any, Callable
 
 import torch
 
+from .._adapters.changes import Hook
+from .._data import DataHashes, Feed
+from .._data.hashes import Fields, fields_of, stable_hash, summary_of_tensor
 from .._native.abi import FROZEN_WEIGHTS, Fingerprint, Hashes
-from ..adapters._changes import Hook
 from ..adapters.pytorch import DpwaPyTorchAdapter
-from ..data import DataHashes, Feed
-from ..data._hashes import Fields, fields_of, stable_hash, summary_of_tensor
 from . import fingerprints
 from .recipe import Recipe
 from .resumption import saved_changed_frozen

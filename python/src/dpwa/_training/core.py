@@ -13,21 +13,21 @@ from typing import Any, Callable
 
 import torch
 
+from .._data import Feed, describe_samples
+from .._data.position import TOLERANCE, Position
+from .._islands.adapter import IslandAdapter
+from .._islands.group import current_island
 from .._native import abi
 from .._native.log import LOGGER
 from .._native.signals import TerminationWatch
 from .._process import identity, machine
 from .._process.randomness import seed_all
+from .._schedules.decay import RepeatedUpdate, update_method
+from .._schedules.factor import StepRates
+from .._schedules.schedules import Schedules
 from ..adapters.pytorch import DpwaPyTorchAdapter
-from ..data import Feed, describe_samples
-from ..data._position import TOLERANCE, Position
 from ..factors import StepFactors
-from ..islands._adapter import IslandAdapter
-from ..islands._group import current_island
 from ..result import MergeResult
-from ..schedules._decay import RepeatedUpdate, update_method
-from ..schedules._factor import StepRates
-from ..schedules._schedules import Schedules
 from .checks import ConsistencyChecks
 from .recipe import Recipe
 from .resumption import Resumption

@@ -13,9 +13,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import torch
 
+from .._data import Feed
+from .._data.hashes import ELEMENTS, summary_of_tensor
 from .._native import abi
-from ..data import Feed
-from ..data._hashes import ELEMENTS, summary_of_tensor
 from .recipe import Recipe, as_list
 from .resumption import KEY
 

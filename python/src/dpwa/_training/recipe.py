@@ -8,9 +8,9 @@ from typing import Any
 
 import torch
 
+from .._data import Feed
 from .._native import abi
-from ..data import Feed
-from ..schedules._foreign import ForeignOptimizer
+from .._schedules.foreign import ForeignOptimizer
 
 
 @dataclasses.dataclass(frozen=True)

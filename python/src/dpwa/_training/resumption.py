@@ -9,12 +9,12 @@ from typing import Any, Callable, TypedDict
 
 import torch
 
+from .._data import Feed, StreamState, plan_for
+from .._data.position import Position
+from .._islands.group import current_island
 from .._native.abi import Plan
 from .._native.log import LOGGER
-from ..data import Feed, StreamState, plan_for
-from ..data._position import Position
-from ..islands._group import current_island
-from ..schedules._schedules import Schedules
+from .._schedules.schedules import Schedules
 from ..worker import Worker
 from .recipe import Recipe
 from .rollback import LoadedCheckpoint

@@ -7,8 +7,8 @@ from typing import Callable
 
 import torch
 
+from .._data import Feed
 from .._native.log import LOGGER
-from ..data import Feed
 
 # No GAN takes this many optimizer steps in a single iteration, and hardly any loop on a single
 # batch.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ..adapters._changes import sample_of
+from .._adapters.changes import sample_of
 from .core import TrainingCore
 
 

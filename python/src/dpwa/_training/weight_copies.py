@@ -11,12 +11,12 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import torch
 
+from .._adapters.averages import INNER
+from .._adapters.optimizers import known_weight_copies
+from .._data.hashes import summary_of_tensor
 from .._native.abi import NO_MODEL, STALE_AVERAGES
 from .._native.log import LOGGER
-from ..adapters._averages import INNER
-from ..adapters._optimizers import known_weight_copies
 from ..adapters.pytorch import DpwaPyTorchAdapter
-from ..data._hashes import summary_of_tensor
 
 
 def enter_run(

@@ -7,13 +7,15 @@ from collections.abc import Mapping, Sequence
 
 import numpy
 
+from .._adapters.arrays import describe_arrays, named_arrays
 from .._native.abi import Memory
 from .._native.staging import Range
 from .._worker.core import WorkerCore
 from .._worker.handle import WorkerOptions
 from ..methods import OneWayMethod
 from ..worker import Worker
-from ._arrays import describe_arrays, named_arrays
+
+__all__ = ["DpwaNumpyAdapter"]
 
 
 class DpwaNumpyAdapter(Worker):

@@ -7,12 +7,14 @@ from collections.abc import Iterable, Sequence
 
 import torch
 
+from .._adapters.core import TorchCore
+from .._adapters.model import ModelParts
 from .._process.options import with_environment
 from .._worker.handle import WorkerOptions
 from ..methods import OneWayMethod
 from ..worker import Worker
-from ._core import TorchCore
-from ._model import ModelParts
+
+__all__ = ["DpwaPyTorchAdapter"]
 
 
 class DpwaPyTorchAdapter(Worker):

@@ -138,7 +138,7 @@ def patch(module):
     # hold_after_import, so this repeats the import in the way that a statement does it.
     __import__(module.__name__)
     if importlib.util.find_spec("dpwa"):
-        importlib.import_module("dpwa.integrations.auto").patch(module)
+        importlib.import_module("dpwa._integrations.auto").patch(module)
     elif module.__name__ in TRAINERS:
         print(NOT_INSTALLED % sys.executable, file=sys.stderr)
 

@@ -1,1 +1,0 @@
-"""Thin layers that connect frameworks to :class:`dpwa.Training`."""
