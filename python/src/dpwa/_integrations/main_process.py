@@ -194,8 +194,9 @@ class MainProcessRole(abc.ABC, Generic[State]):
         if written:
             self._written.add(written)
             self._warn_if_last_file_vanished()
-        if os.path.exists(written):
-            self._last_file = written
+        local_path = os.path.expanduser(written)  # as Lightning does when it opens the file
+        if os.path.exists(local_path):
+            self._last_file = local_path
         self._record = self._lead("publish a checkpoint", lambda: self._send(written))
 
     def report_absent_best(self) -> list[str]:
