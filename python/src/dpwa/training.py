@@ -14,9 +14,9 @@ from ._data import Feed, workers_per_step
 from ._data.position import TOLERANCE
 from ._frameworks import tell_of_untested_versions
 from ._process import common_seed
-from ._process.options import with_environment
+from ._process.options import as_list, with_environment
 from ._training.core import Stage, TrainingCore
-from ._training.recipe import Recipe, as_list, optimizers_for
+from ._training.recipe import Recipe, optimizers_for
 from .adapters.pytorch import DpwaPyTorchAdapter
 from .factors import StepFactors
 from .metrics import Metrics

@@ -13,6 +13,7 @@ from typing import Any, Callable, cast
 import torch
 
 from .._frameworks import torch_internals
+from .._process.options import as_list
 from .shards import PLAIN_TYPES, has_plain_memory, is_distributed
 
 # Training can restart if the state under these keys is zeroed. Other keys may hold a copy of the
@@ -77,7 +78,7 @@ class Optimizers:
     """
 
     def __init__(self, optimizers: object, parameters: Mapping[str, torch.Tensor]) -> None:
-        self._optimizers = [_unwrap(one) for one in _listed(optimizers)]
+        self._optimizers = [_innermost(one) for one in as_list(optimizers)]
         #: the names of the parameters that an optimizer updates
         self.trained: set[str] = set()
         #: tensors that an optimizer updates but that are not part of the model
@@ -230,19 +231,12 @@ def _local(tensor: torch.Tensor) -> torch.Tensor:
     return tensor
 
 
-def _listed(optimizers: object) -> Iterable[object]:
-    if optimizers is None:
-        return []
-    if isinstance(optimizers, (list, tuple)):
-        return optimizers
-    return [optimizers]
-
-
-def _unwrap(optimizer: object) -> torch.optim.Optimizer:
+def _innermost(optimizer: object) -> torch.optim.Optimizer:
+    """Returns the optimizer inside all wrappers, which has the state and the real parameters."""
     for attribute in torch_internals.WRAPPED_OPTIMIZER_KEYS:
         inner = getattr(optimizer, attribute, None)
         if inner is not optimizer and hasattr(inner, "param_groups"):
-            return _unwrap(inner)
+            return _innermost(inner)
     if not hasattr(optimizer, "param_groups"):
         kind = type(optimizer)
         raise TypeError(

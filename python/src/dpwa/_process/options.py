@@ -27,6 +27,15 @@ OPTIONS = {
 }
 
 
+def as_list(value: object) -> list[Any]:
+    """Returns an argument that may be ``None``, one object or several as a list."""
+    if value is None:
+        return []
+    if isinstance(value, (list, tuple)):
+        return list(value)
+    return [value]
+
+
 def with_environment(**arguments: object) -> dict[str, Any]:
     """Returns the arguments, with the value of ``DPWA_<NAME>`` for any that is missing or ``None``.
 

@@ -194,7 +194,7 @@ class StepRates:
         self._after(optimizer)
 
     def _apply(self, optimizer: Optimizer) -> None:
-        self._restore()  # The previous step may have raised an exception before it could.
+        """Overrides the settings. Call it while the optimizer has those of the script."""
         kind = self._kinds[optimizer]
         if self.is_frozen:
             self._disable(optimizer)

@@ -84,6 +84,7 @@ class Schedule:
         scheduler: One of PyTorch's schedulers, or any other object with a ``step()`` method.
         interval: One of the ``INTERVALS``, or ``None`` to infer it from the scheduler's length.
         pace: The pace, if a framework steps the scheduler.
+        begin_run: Enters the run, which calls :meth:`begin`.
 
     Attributes:
         pace: ``None`` if the scheduler takes arguments, or until a checkpoint provides the pace.
@@ -94,15 +95,20 @@ class Schedule:
         shift: The scheduler's step during the run's first step. It is usually 0. A call before that
             step adds 1, and setting ``last_epoch`` to -1 subtracts 1. A worker that resumes or
             joins late has not seen that call, so it gets this from its checkpoint or its peer.
-        begin_run: Enters the run, which calls :meth:`begin`.
     """
 
     def __init__(
-        self, scheduler: LRScheduler, interval: str | None, length: RunLength, pace: Pace | None
+        self,
+        scheduler: LRScheduler,
+        interval: str | None,
+        length: RunLength,
+        pace: Pace | None,
+        begin_run: Callable[[], None] = lambda: None,
     ) -> None:
         self.scheduler = scheduler
         self._original_step = scheduler.step
         self._length = length
+        self._begin_run = begin_run
         self._is_in_framework = pace is not None
         # A LambdaLR gets its length from a function that the script recreates on each start. Other
         # schedulers load theirs from the checkpoint.
@@ -120,7 +126,6 @@ class Schedule:
         self.clock = 0.0
         self.idle = 0.0
         self.shift = 0
-        self.begin_run: Callable[[], None] = lambda: None
         self._stage = Stage.CREATED
         self._has_saved_shift = False
         self._rates_when_new: Sequence[float] = ()  #: empty if it was loaded or stepped before
@@ -284,7 +289,7 @@ class Schedule:
             self.pace = None
         is_called_by_script = not (self.needs_arguments or self._is_in_framework)
         if is_called_by_script and self._stage is Stage.CREATED:
-            self.begin_run()
+            self._begin_run()
         if self.pace is None:
             return step(*args, **kwargs)
 

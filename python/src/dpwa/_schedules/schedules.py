@@ -39,12 +39,14 @@ class Schedules:
     calls :meth:`begin` when it enters the run, :meth:`move` after each step, and :meth:`release`
     when it closes.
 
+    Args:
+        begin_run: Enters the run. It is called if the script steps a scheduler first.
+
     Attributes:
         all: A :class:`Schedule` for each scheduler.
         epoch: The number of epochs that have ended or were skipped.
         may_be_local: Whether the script may still turn out to compute its learning rate from its
             own step count. The training clears it when the script reads the progress.
-        begin_run: Enters the run if the script steps a scheduler first. The training sets it.
     """
 
     def __init__(
@@ -54,11 +56,12 @@ class Schedules:
         position: Position,
         world_size: int,
         averages: Sequence[object],
+        begin_run: Callable[[], None],
     ) -> None:
         self.all: list[Schedule] = []
         self.epoch = 0
         self.may_be_local = world_size > 1 and position.has_plan
-        self.begin_run: Callable[[], None] = lambda: None
+        self._begin_run = begin_run
         self._optimizers = optimizers
         self._feed = feed
         self._position = position
@@ -160,8 +163,7 @@ class Schedules:
         self, scheduler: LRScheduler, interval: str | None, length: RunLength, pace: Pace | None
     ) -> None:
         _require_members_of(scheduler)
-        schedule = Schedule(scheduler, interval, length, pace)
-        schedule.begin_run = lambda: self.begin_run()
+        schedule = Schedule(scheduler, interval, length, pace, self._begin_run)
         self.all.append(schedule)
         if schedule.needs_metric and self._world_size > 1:
             LOGGER.warning(

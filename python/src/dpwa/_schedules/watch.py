@@ -32,7 +32,11 @@ def outermost(schedulers: set[LRScheduler]) -> set[LRScheduler]:
 
 
 class WatchedScheduler:
-    """Observes a scheduler during the first steps, to find out how often the script steps it."""
+    """Observes a scheduler during the first steps, to find out how often the script steps it.
+
+    The counts do not show whether it does so before or after the optimizer, because a step may end
+    only with the iteration. Dpwa assumes the latter, so the former lags by one call.
+    """
 
     def __init__(self, scheduler: LRScheduler) -> None:
         self.scheduler = scheduler

@@ -120,8 +120,9 @@ class TrainingCore:
 
         _close_earlier_trainings((name, config_file))
         optimizers = recipe.optimizers
-        self.schedules = Schedules(optimizers, feed, self.position, self.world_size, recipe.ema)
-        self.schedules.begin_run = self.begin
+        self.schedules = Schedules(
+            optimizers, feed, self.position, self.world_size, recipe.ema, begin_run=self.begin
+        )
         try:
             self.schedules.add_all(recipe.schedulers, recipe.scheduler_interval)
             self.worker = self._connect(name, config_file, adapter_options)

@@ -16,7 +16,8 @@ import torch
 from .._data import Feed
 from .._data.hashes import ELEMENTS, summary_of_tensor
 from .._native import abi
-from .recipe import Recipe, as_list
+from .._process.options import as_list
+from .recipe import Recipe
 from .resumption import KEY
 
 # The number of frozen matrices that are sampled.
@@ -101,7 +102,8 @@ def of_weights(
 def of_lora(net: torch.nn.Module) -> Iterator[abi.Fingerprint]:
     """Yields the scales of PEFT's LoRA layers, which change what their weights mean.
 
-    A layer derives its scaling from ``lora_alpha``, but differently with ``use_rslora``.
+    A layer derives its scaling from ``lora_alpha``, but differently with ``use_rslora``. The second
+    name begins with the first, so that the engine leaves it out if both differ.
     """
     layers = [vars(module) for module in net.modules() if "lora_alpha" in vars(module)]
     for key, name in (("lora_alpha", "lora_alpha"), ("scaling", "lora_alpha scaling")):

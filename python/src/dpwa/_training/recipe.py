@@ -10,6 +10,7 @@ import torch
 
 from .._data import Feed
 from .._native import abi
+from .._process.options import as_list
 from .._schedules.foreign import ForeignOptimizer
 
 
@@ -50,15 +51,6 @@ class Recipe:
         return abi.FULL_SCALING
 
 
-def as_list(value: object) -> list[Any]:
-    """Returns an argument that may be ``None``, one object or several as a list."""
-    if value is None:
-        return []
-    if isinstance(value, (list, tuple)):
-        return list(value)
-    return [value]
-
-
 def optimizers_for(
     given: object, algorithm: str | None, models: Sequence[torch.nn.Module]
 ) -> list[torch.optim.Optimizer]:
@@ -67,7 +59,7 @@ def optimizers_for(
     Raises:
         TypeError: If an optimizer cannot be used, or does not go with the ``algorithm``.
     """
-    optimizers = [_unwrap(one) for one in as_list(given)]
+    optimizers = [_hookable(one) for one in as_list(given)]
     foreign = [one for one in optimizers if not isinstance(one, torch.optim.Optimizer)]
     if not foreign:
         if algorithm is not None:
@@ -81,10 +73,11 @@ def optimizers_for(
     return [ForeignOptimizer(foreign[0], algorithm, models)]
 
 
-def _unwrap(optimizer: object) -> Any:  # noqa: ANN401 (it may be of any library)
+def _hookable(optimizer: object) -> Any:  # noqa: ANN401 (it may be of any library)
     """Returns the optimizer inside the wrappers of accelerate, Lightning and fastai.
 
-    They run no hooks themselves.
+    They run no hooks themselves. SAM and Lookahead do, and their step is the whole update, so
+    they stay, unlike in the adapter, which looks for the optimizer's state.
 
     Raises:
         TypeError: If the optimizer would undo the averaging.
@@ -92,7 +85,7 @@ def _unwrap(optimizer: object) -> Any:  # noqa: ANN401 (it may be of any library
     for attribute in ("optimizer", "opt"):
         inner = getattr(optimizer, attribute, None)
         if isinstance(inner, torch.optim.Optimizer):
-            return _unwrap(inner)
+            return _hookable(inner)
     if any(kind.__name__ == "CPUOffloadOptimizer" for kind in type(optimizer).__mro__):
         raise TypeError(
             "Dpwa cannot use torchao's CPUOffloadOptimizer, because each of its steps overwrites "

@@ -1,4 +1,7 @@
-"""Writes files so that neither a reader nor a successor ever sees a partial one."""
+"""Writes files so that neither a reader nor a successor ever sees a partial one.
+
+The engine's atomic save cannot do that here, because it exists only after the final merge.
+"""
 
 from __future__ import annotations
 

@@ -153,7 +153,7 @@ class RunFolder:
             with replaced(trainer.args, "save_dir", None):
                 return save_model()
 
-        self._defer_to_better_best()
+        self._defer_to_better_best(Marker.read(trainer.save_dir))
         with contextlib.ExitStack() as stack:
             weights = stack.enter_context(atomic.writing_to(trainer.wdir))
             stack.enter_context(replaced(trainer, "wdir", weights))
@@ -163,25 +163,21 @@ class RunFolder:
         self.update_marker()
         return has_saved
 
-    def _defer_to_better_best(self) -> None:
+    def _defer_to_better_best(self, marker: Marker) -> None:
         """Keeps a best.pt that another worker has written while it stood in for this one."""
         trainer = self._trainer
-        marker = Marker.read(trainer.save_dir)
         if marker.run == self._run and (marker.best_fitness or 0) > (trainer.best_fitness or 0):
             trainer.best_fitness = marker.best_fitness
 
     def update_marker(self, is_final: bool = False) -> None:
-        self._defer_to_better_best()
-        self._write_marker(is_final)
+        marker = Marker.read(self._trainer.save_dir)
+        self._defer_to_better_best(marker)
+        self._write_marker([*marker.finished, self._run] if is_final else marker.finished)
 
-    def _write_marker(self, is_final: bool = False) -> None:
-        folder = self._trainer.save_dir
+    def _write_marker(self, finished: Sequence[str]) -> None:
         fitness = self._trainer.best_fitness
-        finished = [*Marker.read(folder).finished]
-        if is_final:
-            finished.append(self._run)
         best_fitness = None if fitness is None else float(fitness)
-        Marker(self._run, best_fitness, finished[-MAX_FINISHED:]).write(folder)
+        Marker(self._run, best_fitness, finished[-MAX_FINISHED:]).write(self._trainer.save_dir)
 
     def remove_private(self) -> None:
         self._temporary.cleanup()
@@ -219,7 +215,7 @@ class RunFolder:
         self._point_to(folder)
         arguments = YAML.load(self._private / ARGUMENTS)
         YAML.save(folder / ARGUMENTS, {**arguments, "name": folder.name, "save_dir": str(folder)})
-        self._write_marker()
+        self._write_marker(Marker.read(folder).finished)
 
     def _point_to(self, folder: Path) -> None:
         trainer = self._trainer
