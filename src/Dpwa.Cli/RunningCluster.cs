@@ -1,4 +1,3 @@
-using System.Net.Sockets;
 using Dpwa.Cli.Run;
 using Dpwa.Configuration;
 using Dpwa.Discovery;
@@ -22,7 +21,7 @@ internal static class RunningCluster
     /// <param name="mayBeEmpty">true to return no workers if none is running or the file has only settings; false to throw.</param>
     /// <exception cref="DpwaConfigurationException">The file is missing or invalid.</exception>
     /// <exception cref="LaunchException">There is no run here, no worker is running, or the list of workers cannot be read.</exception>
-    public static async Task<DpwaOptions> LoadAsync(string path, CancellationToken ct, bool mayBeEmpty = false)
+    public static DpwaOptions Load(string path, bool mayBeEmpty = false)
     {
         if (path == RunPlan.DefaultConfig && !File.Exists(path))
         {
@@ -35,17 +34,12 @@ internal static class RunningCluster
         if (discovery.Gossip is not null) return options with { Workers = [.. options.Workers.Select(FromHere)] };
         try
         {
-            IReadOnlyList<WorkerAddress> workers = await IDiscovery.Of(discovery).ReadAsync(ct);
-            if (workers.Count == 0 && !mayBeEmpty)
+            WorkerAddress[] workers = new FolderDiscovery(discovery.Folder!).Read();
+            if (workers.Length == 0 && !mayBeEmpty)
                 throw new LaunchException($"{path}: no running worker was found (discovery: {discovery}).");
             return options with { Workers = workers };
         }
-        catch (SocketException e) when (mayBeEmpty && e.SocketErrorCode is SocketError.HostNotFound or SocketError.NoData)
-        {
-            // A headless Service of Kubernetes has no name until a pod runs.
-            return options;
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException or SocketException)
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             throw new LaunchException($"{path}: cannot list the workers (discovery: {discovery}): {e.Message}.", e);
         }

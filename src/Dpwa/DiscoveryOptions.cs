@@ -2,20 +2,12 @@ namespace Dpwa;
 
 /// <summary>
 /// Specifies how workers discover each other at run time (<c>discovery</c> in the configuration file). Set exactly one of
-/// <see cref="Folder"/>, <see cref="Dns"/> and <see cref="Gossip"/>.
+/// <see cref="Folder"/> and <see cref="Gossip"/>.
 /// </summary>
 public sealed record DiscoveryOptions
 {
     /// <summary>The path of a folder that all workers can read and write. Each worker registers its address there.</summary>
     public string? Folder { get; init; }
-
-    /// <summary>
-    /// A host name that resolves to the addresses of all workers, such as the name of a headless Service in Kubernetes.
-    /// </summary>
-    public string? Dns { get; init; }
-
-    /// <summary>The port on which the workers found through <see cref="Dns"/> listen. The default is 23700.</summary>
-    public int Port { get; init; } = 23_700;
 
     /// <summary>
     /// The world size, from 1 to 4096, for workers that learn each other's addresses from their peers. The workers are
@@ -38,10 +30,5 @@ public sealed record DiscoveryOptions
     internal int Workers { get; init; }
 
     /// <summary>Returns a description of the discovery method, such as <c>the folder runs/17</c>.</summary>
-    public override string ToString() => this switch
-    {
-        { Folder: { } folder } => $"the folder {folder}",
-        { Dns: { } name } => $"the DNS name {name}",
-        _ => "gossip",
-    };
+    public override string ToString() => Folder is null ? "gossip" : $"the folder {Folder}";
 }

@@ -130,11 +130,6 @@ public sealed record DpwaOptions
     public Func<OneWayMethod>? CustomMethod { get; init; }
 
     /// <summary>
-    /// Specifies which peers a worker exchanges with (<c>topology</c>). The default is <see cref="Topology.Random"/>.
-    /// </summary>
-    public Topology Topology { get; init; }
-
-    /// <summary>
     /// The number of steps from one exchange to the next (<c>exchange_every</c>). The steps in between are local. The
     /// default is 1.
     /// </summary>
@@ -223,8 +218,8 @@ public sealed record DpwaOptions
     public int Ranks { get; init; } = 1;
 
     /// <summary>
-    /// A custom rule for peer selection and the mixing factor. The default is null, which uses <see cref="Topology"/> and
-    /// <see cref="Interpolation"/>.
+    /// A custom rule for peer selection and the mixing factor. The default is null, which selects a random peer
+    /// and uses <see cref="Interpolation"/>.
     /// </summary>
     public GossipRule? Rule { get; init; }
 

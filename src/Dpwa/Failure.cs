@@ -138,7 +138,6 @@ internal readonly record struct Failure(FailureKind Kind, string Text)
         FailureKind.BadState =>
             "The peer's training has diverged, or it reports something other than its loss. Check its loss",
         FailureKind.OtherModel => "Use the same model, moving averages, include and exclude patterns, and method in every worker",
-        FailureKind.OtherMethod => "Use the same method in every worker, or they cannot average",
         FailureKind.OtherCluster =>
             "Set the same 'cluster' for all workers that train together, and use different ports for different clusters",
         FailureKind.NotAPeer =>

@@ -1,23 +1,7 @@
 using System.Collections.Immutable;
+using Dpwa.Configuration;
 
 namespace Dpwa;
-
-/// <summary>Specifies which peers a worker exchanges with.</summary>
-public enum Topology
-{
-    /// <summary>
-    /// A random peer, with a preference for peers that respond reliably (<see cref="PeerStatus.Score"/>). This is the
-    /// default.
-    /// </summary>
-    Random,
-
-    /// <summary>
-    /// Mostly peers on the same machine. On average, one worker per machine and step chooses a peer on another machine. Use
-    /// it when each machine runs several workers and the network is slow. Workers are on the same machine if they have the
-    /// same <see cref="WorkerAddress.Host"/>.
-    /// </summary>
-    Hosts,
-}
 
 /// <summary>The built-in gossip methods, which <see cref="DpwaOptions.Method"/> selects by name.</summary>
 internal static class GossipMethods
@@ -30,6 +14,12 @@ internal static class GossipMethods
 
     /// <summary>The largest world size for one-way methods, in which each worker is connected to all others.</summary>
     internal const int MaxOneWayWorkers = 64;
+
+    /// <summary>The duration of a swap, in training steps, beyond which sparse gossip learns more than AD-PSGD.</summary>
+    internal const double MaxStepsPerSwap = 2;
+
+    /// <summary>The size in bytes from which even one machine uses sparse gossip. AD-PSGD needs several copies of the model.</summary>
+    private const long LargeModel = 50_000_000;
 
     /// <summary>The names of the methods.</summary>
     /// <remarks>
@@ -57,6 +47,24 @@ internal static class GossipMethods
         throw new ArgumentException($"Unknown method '{method}'. The available methods are {string.Join(", ", Names)}.", nameof(method));
     }
 
+    /// <summary>Returns the method that the options name, or the one that <c>auto</c> means for them.</summary>
+    /// <remarks>
+    /// AD-PSGD learns a little more on a very fast link, but it can be worse than one machine on ordinary Ethernet. Sparse gossip
+    /// learns about the same on both. The measurements are in <c>docs/concepts/results.md</c>. Only the settings count, so that
+    /// workers with the same settings have the same method without asking each other.
+    /// </remarks>
+    internal static string Resolve(DpwaOptions options, long modelBytes)
+    {
+        if (options.Method != Auto)
+            return options.Method;
+        if (!MayUseSparse(options))
+            return AdPsgd;
+        return modelBytes < LargeModel && IsOnOneMachine(options) ? AdPsgd : Sparse;
+    }
+
+    /// <summary>Returns true if sparse gossip can follow these settings; otherwise, false.</summary>
+    internal static bool MayUseSparse(DpwaOptions options) => !OneWayConflicts(options, Sparse).Any();
+
     /// <summary>Returns the settings that the method cannot follow: the key to change, and the reason.</summary>
     internal static IEnumerable<(string Key, string Message)> Conflicts(DpwaOptions options)
     {
@@ -82,15 +90,37 @@ internal static class GossipMethods
     }
 
     /// <summary>Returns the settings that a one-way method cannot follow. With any of them, <c>auto</c> stays with AD-PSGD.</summary>
-    internal static IEnumerable<(string Key, string Message)> OneWayConflicts(DpwaOptions options, string? method)
+    private static IEnumerable<(string Key, string Message)> OneWayConflicts(DpwaOptions options, string? method)
     {
         string subject = method is null ? "a custom method" : $"the method {method}";
         if (options.Transport == TransportChoice.SharedMemory)
             yield return ("transport", $"{subject} does not support shared_memory; use 'transport: auto'");
-        if (method == Sparse && options is not { Topology: Topology.Random, Rule: null })
-            yield return ("topology", "the method sparse sends to all peers, so it cannot follow a topology or a custom rule; remove that");
+        if (method == Sparse && options.Rule is not null)
+            yield return ("method", "the method sparse sends to all peers, so it cannot follow a custom rule; remove one of them");
         int discovered = options.Discovery?.Gossip ?? options.Discovery?.Workers ?? 0;
         if (Math.Max(options.Workers.Count, discovered) > MaxOneWayWorkers)
             yield return ("method", $"{subject} supports at most {MaxOneWayWorkers} workers; use 'method: ad-psgd'");
+    }
+
+    private static bool IsOnOneMachine(DpwaOptions options)
+    {
+        if (options.HasToken || options.MaxUpload is not null || options.Transport == TransportChoice.Tcp)
+            return false;
+
+        // Behind a forwarded port, even a loopback address may be a tunnel to another machine.
+        IReadOnlyList<WorkerAddress> workers = options.Workers;
+        if (workers.Any(worker => worker.ListenPort is { } port && port != worker.Port))
+            return false;
+
+        // The hosts of discovered peers are unknown. But a launcher on one machine lets its workers meet in a folder, and listen
+        // where no other machine can reach them.
+        if (options.Discovery is { } discovery)
+            return discovery.Folder is not null && workers.All(worker => HostAndPort.IsLoopback(worker.Listen ?? worker.Host));
+
+        if (workers.All(worker => HostAndPort.IsLoopback(worker.Host)))
+            return true;
+
+        // A worker that lists only itself gets its peers from AddPeer, so their hosts are unknown too.
+        return workers.Count > 1 && workers.All(worker => string.Equals(worker.Host, workers[0].Host, StringComparison.OrdinalIgnoreCase));
     }
 }

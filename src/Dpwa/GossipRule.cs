@@ -60,8 +60,7 @@ public sealed class PeerChoice
 
     /// <summary>
     /// The names of all workers, including this one. The order is that of <see cref="DpwaOptions.Workers"/>, which is the
-    /// same on every worker. With discovery by folder or DNS, it is the order in which this worker discovered
-    /// them.
+    /// same on every worker. With discovery by folder, it is the order in which this worker discovered them.
     /// </summary>
     public IReadOnlyList<string> Workers => _peers.Names;
 
@@ -86,9 +85,6 @@ public sealed class PeerChoice
     /// <see cref="PeerStatus.Score"/> are preferred.
     /// </summary>
     public string? Random() => _peers.DrawByScore()?.Name;
-
-    /// <summary>The names of the peers on this worker's machine.</summary>
-    internal IEnumerable<string> Neighbors => _peers.Neighbors;
 }
 
 /// <summary>The states of two workers whose parameters are about to be averaged.</summary>

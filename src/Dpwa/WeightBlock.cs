@@ -182,8 +182,8 @@ public sealed class WeightBlock
     public void SendToAll(ReadOnlySpan<byte> message) => _publisher!.ToAll(Index, Checked(message));
 
     /// <summary>
-    /// Sends a message about this block to one peer that is directly connected. <see cref="DpwaOptions.Topology"/> or
-    /// <see cref="DpwaOptions.Rule"/> selects the peer, once for all blocks that a step visits.
+    /// Sends a message about this block to one peer that is directly connected. The peer is drawn at random or by
+    /// <see cref="DpwaOptions.Rule"/>, once for all blocks that a step visits.
     /// </summary>
     /// <returns>false if no peer is available, so that the message is not sent; otherwise, true.</returns>
     /// <exception cref="ArgumentException">The message is longer than <see cref="MaxMessageBytes"/>.</exception>

@@ -275,7 +275,7 @@ public sealed class WorkerInfo
 
     private static WorkerInfo ByDiscovery(string name, DataShard? shard, DpwaOptions options, string file, LaunchEnvironment here)
     {
-        WorkerAddress own = options.Discovery is { Dns: not null, Port: var port } ? here.OwnWorker(port) : here.OwnWorker(name);
+        WorkerAddress own = here.OwnWorker(name);
         DiscoveryOptions discovery = options.Discovery! with { Workers = shard?.WorldSize ?? 0 };
         options = options with { Workers = [own, .. options.Workers], Discovery = discovery };
         string description = $"This worker is {own.Name} (from {file}). It finds its peers through {options.Discovery}";

@@ -114,16 +114,6 @@ ip link set podman1 up
 podman-compose up > compose.log 2>&1
 expect 4 "Compose: four containers" compose.log
 
-# Containers that know only a single name, which resolves to the addresses of all of them.
-echo 'discovery: { dns: workers }' > discovery.yaml
-for i in 0 1 2 3; do
-  podman run --rm --network compose_default --network-alias workers --env "DPWA_RANK=$i" --env DPWA_WORLD_SIZE=4 \
-    --env DPWA_CONFIG=/discovery.yaml --volume "$PWD/discovery.yaml:/discovery.yaml:ro" --entrypoint dotnet \
-    my-training:1 Digits.dll "${options[@]}" --steps 10000 > "dns-$i.log" 2>&1 &
-done
-wait
-expect 4 "discovery: four containers behind one name" dns-?.log
-
 cd "$ISOLATED/work/kubernetes"
 if [ -n "${KUBERNETES-}" ]; then
   PATH=$KUBERNETES:$PATH

@@ -37,12 +37,12 @@ internal sealed class CheckCommand : DpwaCommand
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
         string path = arguments.GetRequiredValue(_path);
-        DpwaOptions options = await RunningCluster.LoadAsync(path, ct, mayBeEmpty: true);
+        DpwaOptions options = RunningCluster.Load(path, mayBeEmpty: true);
         var timeout = TimeSpan.FromSeconds(arguments.GetValue(_timeout));
         (IReadOnlyList<WorkerReport> reports, ClusterView? view) = await CheckAsync(options, timeout, ct);
         IReadOnlyList<Finding> findings = Diagnosis.Examine(options, reports, view);
         bool hasPassed = HasPassed(reports, findings, mustRun: arguments.GetValue(_running));
-        if (arguments.GetValue(_json)) PrintJson(path, options, hasPassed, reports, view, findings);
+        if (arguments.GetValue(_json)) PrintJson(path, hasPassed, reports, view, findings);
         else PrintText(path, options, reports, view, findings);
         return hasPassed ? ExitCode.Ok : ExitCode.Failed;
     }
@@ -87,7 +87,6 @@ internal sealed class CheckCommand : DpwaCommand
 
     private static void PrintJson(
         string path,
-        DpwaOptions options,
         bool hasPassed,
         IReadOnlyList<WorkerReport> reports,
         ClusterView? view,
@@ -95,7 +94,6 @@ internal sealed class CheckCommand : DpwaCommand
         {
             ["config"] = path,
             ["ok"] = hasPassed,
-            ["topology"] = Json.Word(options.Topology),
             ["workers"] = Json.Array(reports.Select(ToJson)),
             ["links"] = Json.Array((view is null ? [] : Links.Of(view)).Select(ToJson)),
             ["findings"] = Json.Of(findings, JsonTypes.Default.Findings),

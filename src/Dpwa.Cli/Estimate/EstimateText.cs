@@ -29,7 +29,7 @@ internal sealed partial class EstimateText(RunEstimate estimate, Ansi ansi)
     private IEnumerable<string> Plan()
     {
         yield return Heading($"Estimate for {_trial.Workers} machines like this one");
-        if (_trial.Resumes) yield return Field("Checkpoint", "resumed, so the run keeps its method and accumulation");
+        if (_trial.Resumes) yield return Field("Checkpoint", "resumed, so the run keeps its accumulation");
         yield return Field("Step", Duration(estimate.StepSeconds) + DescribeAccumulation());
         yield return Field("Trained weights", Count(_trial.Weights));
         yield return Field("Method", _trial.Method);

@@ -17,7 +17,7 @@ internal static class ProgressWatch
     {
         try
         {
-            using ClusterWatch watch = await WatchAsync(plan, isOwn: true, ct);
+            using ClusterWatch watch = Watch(plan, isOwn: true);
             Queue<(long At, long Samples)> counts = [];
             await foreach (ClusterView view in watch.WatchAsync(Interval, ct))
             {
@@ -36,7 +36,7 @@ internal static class ProgressWatch
     {
         try
         {
-            using ClusterWatch watch = await WatchAsync(plan, isOwn: false, ct);
+            using ClusterWatch watch = Watch(plan, isOwn: false);
             return (await watch.AskAsync(ct)).Running.Any();
         }
         catch (Exception e) when (e is DpwaException or LaunchException)
@@ -45,9 +45,9 @@ internal static class ProgressWatch
         }
     }
 
-    private static async Task<ClusterWatch> WatchAsync(RunPlan plan, bool isOwn, CancellationToken ct)
+    private static ClusterWatch Watch(RunPlan plan, bool isOwn)
     {
-        DpwaOptions options = await RunningCluster.LoadAsync(plan.Config, ct, mayBeEmpty: true);
+        DpwaOptions options = RunningCluster.Load(plan.Config, mayBeEmpty: true);
         WorkerAddress[] asked = [.. options.Workers.Where(worker => plan.Workers.Any(own => own.Name == worker.Name) == isOwn)];
         return Operator.Of(options, isOwn ? Interval : options.Timeout).Watch(asked, withSketches: false);
     }

@@ -44,7 +44,7 @@ internal sealed class WatchTarget
         if (!UsesToken(arguments.CommandResult))
         {
             string path = arguments.GetRequiredValue(Config);
-            DpwaOptions options = await RunningCluster.LoadAsync(path, ct);
+            DpwaOptions options = RunningCluster.Load(path);
             ClusterWatch watch = Operator.Of(options, TimeSpan.FromSeconds(timeout ?? localTimeout)).Watch();
             return new WatchedRun(path, WorkerNames.AllWorkers(options), watch) { Config = path };
         }

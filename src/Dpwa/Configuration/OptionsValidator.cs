@@ -42,8 +42,8 @@ internal static class OptionsValidator
             yield return ("max_upload", $"at this max_upload, transfers would time out; raise timeout_ms to {MinTimeoutFor(o):0} or more");
         foreach ((string, string) conflict in GossipMethods.Conflicts(o))
             yield return conflict;
-        if (o.Discovery is { } m && new object?[] { m.Gossip, m.Folder, m.Dns }.Count(source => source is not null) != 1)
-            yield return ("discovery", "discovery needs exactly one of gossip, folder and dns");
+        if (o.Discovery is { } discovery && (discovery.Gossip is null) == (discovery.Folder is null))
+            yield return ("discovery", "discovery needs exactly one of gossip and folder");
         if (o.Discovery is { Gossip: null, Seeds.Count: > 0 })
             yield return ("discovery", "discovery.seeds requires discovery.gossip");
         if (o.Discovery?.Gossip is { } workers

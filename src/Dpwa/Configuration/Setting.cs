@@ -29,7 +29,7 @@ internal abstract class Setting<T>(string key, string meaning)
     /// <summary>Returns the options with a value from a file. Reports an invalid value, and leaves the options as they are.</summary>
     /// <param name="options">The record.</param>
     /// <param name="value">The value.</param>
-    /// <param name="name">The key in messages, such as <c>discovery.port</c>.</param>
+    /// <param name="name">The key in messages, such as <c>discovery.folder</c>.</param>
     /// <param name="errors">Collects the errors.</param>
     public abstract T Read(T options, YamlValue value, string name, ErrorList errors);
 
@@ -234,7 +234,7 @@ internal sealed class SettingTable<T>(params ImmutableArray<Setting<T>> all)
         foreach (YamlEntry entry in map.Entries)
         {
             if (all.FirstOrDefault(setting => entry.Sets(setting.Key)) is not { Key: var key })
-                errors.Add(entry.Location, Unknown(entry.Key));
+                errors.Add(entry.Location, Unknown(entry.Key, owner));
             else if (!given.TryAdd(key, entry))
                 errors.Add(entry.Location, Duplicate(entry, given[key], key));
         }
@@ -268,6 +268,11 @@ internal sealed class SettingTable<T>(params ImmutableArray<Setting<T>> all)
         ? $"duplicate key '{entry.Key}'; it is already set at {first.Location}"
         : $"'{entry.Key}' and '{first.Key}' (at {first.Location}) are two names for the same key; keep only '{key}'";
 
-    private string Unknown(string key) =>
-        $"unknown key {Words.Quote(key)}{Words.Suggest(key, [.. Documented.Select(setting => setting.Key)])}";
+    private string Unknown(string key, string owner) => (owner + key) switch
+    {
+        "topology" => "the key topology has been removed; delete it, because peers are chosen at random",
+        "discovery.dns" => "the key discovery.dns has been removed; use a shared 'folder', or join with a token from 'dpwa token'",
+        "discovery.port" => "the key discovery.port has been removed together with discovery.dns; delete it",
+        _ => $"unknown key {Words.Quote(key)}{Words.Suggest(key, [.. Documented.Select(setting => setting.Key)])}",
+    };
 }

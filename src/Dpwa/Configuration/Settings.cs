@@ -12,7 +12,7 @@ internal static class Settings
     public static SettingTable<DpwaOptions> Table { get; } = new(
         new WorkersSetting { Default = "required without `discovery`", More = "#workers" },
         new MapSetting<DpwaOptions, DiscoveryOptions>(
-            "discovery", "{gossip: WORKERS}, {folder: PATH} or {dns: HOST}",
+            "discovery", "{gossip: WORKERS} or {folder: PATH}",
             new(
                 new NumberSetting<DiscoveryOptions>(
                     "gossip", 1, WorkerNames.MaxWorkers, o => o.Gossip, (o, v) => o with { Gossip = (int)v })
@@ -20,11 +20,7 @@ internal static class Settings
                     IsWhole = true,
                 },
                 new ListSetting<DiscoveryOptions>("seeds", o => o.Seeds, (o, v) => o with { Seeds = v }, HostAndPort.FaultOf),
-                new TextSetting<DiscoveryOptions>("folder", o => o.Folder, (o, v) => o with { Folder = v }, TextRules.NotEmpty),
-                new TextSetting<DiscoveryOptions>("dns", o => o.Dns, (o, v) => o with { Dns = v }, TextRules.Host),
-                new NumberSetting<DiscoveryOptions>(
-                    "port", 1, 65_535, o => o.Port, (o, v) => o with { Port = (int)v })
-                { IsWhole = true }),
+                new TextSetting<DiscoveryOptions>("folder", o => o.Folder, (o, v) => o with { Folder = v }, TextRules.NotEmpty)),
             new(), o => o.Discovery, (o, v) => o with { Discovery = v },
             "How workers find each other at run time, if you cannot list them in advance.")
         { Default = "none", More = "#discovery" },
@@ -116,9 +112,6 @@ internal static class Settings
         new NumberSetting<DpwaOptions>("seed", int.MinValue, int.MaxValue, o => o.Seed, (o, v) => o with { Seed = (int)v },
             "The seed for random choices such as peer selection.")
         { IsWhole = true, Default = "random" },
-        new EnumSetting<Topology>("topology", ["random", "hosts"], o => o.Topology, (o, v) => o with { Topology = v },
-            "How a worker chooses its peers. `hosts` prefers peers on the same machine.")
-        { More = "../concepts/methods.md#peer-selection" },
         new NumberSetting<DpwaOptions>("max_serves", 1, int.MaxValue, o => o.MaxServes, (o, v) => o with { MaxServes = (int)v },
             "The maximum number of concurrent downloads from one worker. Clients that are not its peers can use only half of them.")
         { IsWhole = true },

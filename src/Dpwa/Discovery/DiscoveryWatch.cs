@@ -8,9 +8,9 @@ using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Discovery;
 
-/// <summary>Polls the discovery source, and updates the worker's peers when the list changes.</summary>
+/// <summary>Polls the discovery folder, and updates the worker's peers when the list changes.</summary>
 /// <remarks>
-/// The source is a shared folder or DNS. Reading it can block, so the loop has a thread of its own, on which it also runs the
+/// Reading a shared folder can block, so the loop has a thread of its own, on which it also runs the
 /// callbacks. In each round, it renews this worker's entry, reads the list, and reports the differences from the last round.
 /// </remarks>
 internal sealed class DiscoveryWatch : IAsyncDisposable
@@ -32,7 +32,7 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
 
     private readonly CancellationTokenSource _stop = new();
     private readonly Dictionary<string, WorkerAddress> _known = new(StringComparer.Ordinal);
-    private readonly IDiscovery _list;
+    private readonly FolderDiscovery _folder;
     private readonly WorkerAddress _self;
     private readonly Action<WorkerAddress> _addPeer;
     private readonly Action<string> _removePeer;
@@ -48,7 +48,7 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     /// <summary>Whether all workers have been seen once. After that, a missing one has finished or is restarting.</summary>
     private bool _hasFoundAll;
 
-    /// <param name="list">The list.</param>
+    /// <param name="folder">The folder with the list of workers.</param>
     /// <param name="self">The worker, with the port that it listens on.</param>
     /// <param name="workers">The expected number of workers; 0 if unknown.</param>
     /// <param name="add">Adds a peer or changes its address.</param>
@@ -56,17 +56,17 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     /// <param name="warn">Reports a problem with the list, once until the list works again.</param>
     /// <param name="time">The clock.</param>
     public DiscoveryWatch(
-        IDiscovery list, WorkerAddress self, int workers, Action<WorkerAddress> add, Action<string> remove,
+        FolderDiscovery folder, WorkerAddress self, int workers, Action<WorkerAddress> add, Action<string> remove,
         Action<string> warn, TimeProvider time)
     {
-        _list = list;
+        _folder = folder;
         _self = self;
         _expectedWorkers = workers;
         _addPeer = add;
         _removePeer = remove;
         _warn = warn;
         _time = DedicatedTimers.For(time);
-        _reservation = (list as FolderDiscovery)?.UseName(self.Name);
+        _reservation = folder.UseName(self.Name);
         DedicatedThreads.Start(Run);
     }
 
@@ -157,7 +157,7 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
 
     private void PublishSelf()
     {
-        string? duplicate = _list.Join(_self);
+        string? duplicate = _folder.Join(_self);
         if (duplicate is null || _hasWarnedOfDuplicate)
             return;
         _warn(duplicate);
@@ -174,15 +174,15 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     }
 
     /// <summary>In a short run, the workers must find each other before the final merge, and a small folder is cheap to poll.</summary>
-    private bool PollsFast() => !_hasFoundAll && _list is FolderDiscovery && _expectedWorkers is > 1 and <= FewWorkers;
+    private bool PollsFast() => !_hasFoundAll && _expectedWorkers is > 1 and <= FewWorkers;
 
     /// <summary>Reads the list and updates the peers. Returns the number of workers.</summary>
     private int Refresh()
     {
-        IReadOnlyList<WorkerAddress> found = _list.ReadAsync(_stop.Token).GetAwaiter().GetResult();
+        WorkerAddress[] found = _folder.Read();
         ulong id = NameHash.Of(_self.Name);
-        UpdatePeers([.. found.Where(worker => worker.Name != _self.Name && ArePeers(NameHash.Of(worker.Name), id, found.Count))]);
-        return found.Count;
+        UpdatePeers([.. found.Where(worker => worker.Name != _self.Name && ArePeers(NameHash.Of(worker.Name), id, found.Length))]);
+        return found.Length;
     }
 
     private void UpdatePeers(IReadOnlyList<WorkerAddress> peers)
@@ -205,6 +205,6 @@ internal sealed class DiscoveryWatch : IAsyncDisposable
     {
         // Release the name first, because the last worker can only remove an empty folder.
         _reservation?.Dispose();
-        _list.Leave(_self);
+        _folder.Leave(_self);
     });
 }

@@ -1,3 +1,5 @@
+using System.Globalization;
+using System.Net;
 using Dpwa.Configuration;
 
 namespace Dpwa.Discovery;
@@ -11,7 +13,7 @@ namespace Dpwa.Discovery;
 /// the file as a sign of life. A worker that crashes leaves its file behind, so the others delete files that are older than
 /// <see cref="Lifetime"/>.
 /// </remarks>
-internal sealed class FolderDiscovery(string path) : IDiscovery
+internal class FolderDiscovery(string path)
 {
     private const char Separator = '@';
 
@@ -55,7 +57,9 @@ internal sealed class FolderDiscovery(string path) : IDiscovery
     /// <summary>Takes ownership of the reservation made by <see cref="Reserve"/>. Returns null if there is none.</summary>
     public NameReservation? UseName(string name) => NameReservation.Use(path, name);
 
-    public Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct)
+    /// <summary>Returns the workers that are alive. Tests override it to simulate a file server that fails.</summary>
+    /// <exception cref="IOException">The folder cannot be read.</exception>
+    public virtual WorkerAddress[] Read()
     {
         WorkerFile[] files = [.. Files("*")];
 
@@ -69,9 +73,10 @@ internal sealed class FolderDiscovery(string path) : IDiscovery
                 RemoveFailed(expired.Worker, alive, now);
         }
 
-        return Task.FromResult<IReadOnlyList<WorkerAddress>>(alive);
+        return alive;
     }
 
+    /// <summary>Publishes a worker's address, or renews it. Returns a problem for the user, or null.</summary>
     public string? Join(WorkerAddress self)
     {
         Directory.CreateDirectory(path);
@@ -119,9 +124,21 @@ internal sealed class FolderDiscovery(string path) : IDiscovery
         foreach (FileInfo file in new DirectoryInfo(path).EnumerateFiles(pattern))
         {
             string[] parts = [.. file.Name.Split(Separator).Select(Uri.UnescapeDataString)];
-            if (IDiscovery.Parse(parts) is { } worker)
+            if (Parse(parts) is { } worker)
                 yield return new(worker, file.LastWriteTimeUtc);
         }
+    }
+
+    /// <summary>Returns the worker with this name, host and port, or null if one of them is invalid.</summary>
+    private static WorkerAddress? Parse(string[] parts)
+    {
+        if (parts is not [var name, var host, var digits])
+            return null;
+        if (TextRules.Name(name) is not null || TextRules.Host(host) is not null)
+            return null;
+        if (!int.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out int port))
+            return null;
+        return port is > 0 and <= IPEndPoint.MaxPort ? new(name, host, port) : null;
     }
 
     private string FileOf(WorkerAddress worker) =>

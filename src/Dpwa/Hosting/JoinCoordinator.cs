@@ -8,7 +8,7 @@ namespace Dpwa.Hosting;
 /// <summary>The training thread's side of a join: it probes the peers, and then waits while a model is copied.</summary>
 /// <remarks>Both run in the background. A call returns null when its <c>limit</c> expires, and the next call continues the wait.</remarks>
 internal sealed class JoinCoordinator(
-    WorkerContext context, RunSessions sessions, TrainerTasks tasks, TrainingStart start, MethodSelection methods, LiveModel live,
+    WorkerContext context, RunSessions sessions, TrainerTasks tasks, TrainingStart start, IMethod method, LiveModel live,
     RejectionWatch rejections, RunEntry entry, RunAdmission admission, PeerProbe probe,
     Func<MethodJoin?, string?, LateJoin> createJoin)
 {
@@ -57,7 +57,7 @@ internal sealed class JoinCoordinator(
         session.State = new WorkerState.Starting();
         session.LastSaver = null;
         if (result.HasModel)
-            methods.Method.TakeJoinedModel();
+            method.TakeJoinedModel();
         return result;
     }
 
@@ -66,14 +66,14 @@ internal sealed class JoinCoordinator(
         start.Record(hasStepped: false);
         sessions.BeginNextIfEnded();
 
-        // If the method is known, its streams connect meanwhile, so that they miss fewer messages.
-        methods.Running?.BeginJoin();
+        // The method's streams connect meanwhile, so that they miss fewer messages.
+        method.BeginJoin();
         sessions.Current.State = new WorkerState.Probing(StartProbe(timeout));
     }
 
     private WorkerState.Joining BeginCopy(ProbeResult found, TimeSpan timeout, bool isOptional)
     {
-        LateJoin join = createJoin(methods.Method.BeginJoin(), sessions.Current.LastSaver);
+        LateJoin join = createJoin(method.BeginJoin(), sessions.Current.LastSaver);
         if (context.Peers.Count > 0)
             live.PrepareDownload();
         var afterError = new BootstrapResult { Reason = "an internal error ended the transfer" };

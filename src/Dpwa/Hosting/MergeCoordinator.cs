@@ -16,7 +16,7 @@ namespace Dpwa.Hosting;
 /// <see cref="EndedRun"/> until it shuts down or takes another step.
 /// </remarks>
 internal sealed class MergeCoordinator(
-    WorkerContext context, RunSessions sessions, TrainerTasks tasks, TrainingStart start, MethodSelection methods, Replica replica,
+    WorkerContext context, RunSessions sessions, TrainerTasks tasks, TrainingStart start, IMethod method, Replica replica,
     LiveModel live, WorkerPolicies policies, StepResults results, TrainingLoop loop, Func<EndRequest, WorkerState.Merging> createMerge,
     Func<WorkerState.Merging, bool, EndedRun> createEndedRun)
 {
@@ -87,7 +87,7 @@ internal sealed class MergeCoordinator(
     {
         while (true)
         {
-            LastModel? last = methods.Method.TryFinish();
+            LastModel? last = method.TryFinish();
             if (last is not null)
                 return last;
 
@@ -111,7 +111,7 @@ internal sealed class MergeCoordinator(
         sessions.Current.State = merge;
         loop.End();
         if (last == LastModel.StopsGossiping)
-            methods.Method.StopUpdates();
+            method.StopUpdates();
         return merge;
     }
 
@@ -149,7 +149,7 @@ internal sealed class MergeCoordinator(
         if (!await wait(() => work.IsCompleted || context.IsClosing, limit).ConfigureAwait(false))
             return false;
 
-        methods.Method.StopUpdates();
+        method.StopUpdates();
         if (replica.HasRemoteUpdates)
             live.TakeMergedModel();
         return true;
@@ -158,7 +158,7 @@ internal sealed class MergeCoordinator(
     private MergeResult Conclude(WorkerState.Merging merge, bool endsRun)
     {
         // Discard the results of earlier exchanges, which the final model supersedes.
-        methods.Method.StopUpdates();
+        method.StopUpdates();
         results.Take(otherwise: default);
 
         RunSession session = sessions.Current;

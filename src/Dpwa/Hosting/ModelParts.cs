@@ -7,14 +7,7 @@ internal sealed class ModelParts(MethodParts parts, RunSessions sessions)
 {
     public MethodParts Parts => parts;
 
-    public MethodSelection Methods { get; } =
-        new(parts.Heartbeats.Identity, MethodFactory.CreateOrPropose(parts), isSparse => MethodFactory.Create(parts, isSparse));
-
-    /// <inheritdoc cref="MethodSelection.Method"/>
-    public IMethod Method => Methods.Method;
-
-    /// <inheritdoc cref="MethodSelection.Running"/>
-    public IMethod? Running => Methods.Running;
+    public IMethod Method { get; } = MethodFactory.Create(parts);
 
     public ModelSupply Supply { get; } =
         new(parts.Context, parts.Transport, parts.Heartbeats, parts.Replica, parts.Live, parts.Entry, sessions);

@@ -14,7 +14,7 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Hosting;
 
 /// <summary>The parts of a worker that answer requests about its model.</summary>
-internal sealed record ServedModel(ParameterLayout Layout, MethodSelection Methods, SnapshotServer Server, ModelSupply Supply);
+internal sealed record ServedModel(ParameterLayout Layout, IMethod Method, SnapshotServer Server, ModelSupply Supply);
 
 /// <summary>Passes the messages of peers and tools to the parts of a worker. It never waits for training, nor training for it.</summary>
 /// <remarks>
@@ -65,8 +65,6 @@ internal sealed class RequestHandler(
         var header = RunHeader.Of(link);
         peer.Reached(header.Step, endpoint.Now);
         rejections.Heard(peer, header);
-        if (_model is { Methods.Running: null } && heartbeats.Header.TrainsLike(header))
-            heartbeats.Identity.CountVote(header.Method);
         if (link.Message.Type is not (MessageType.ExperimentRequest or MessageType.Experiment))
             heartbeats.Experiments.Heard(peer, header);
     }
@@ -76,7 +74,7 @@ internal sealed class RequestHandler(
     {
         if (reason == RefusalReason.OtherExperiment)
             return heartbeats.Experiments.Explain(link.Peer, RunHeader.Of(link));
-        if (reason == RefusalReason.OtherMethod && _model?.Methods.Running is { } method)
+        if (reason == RefusalReason.OtherMethod && _model?.Method is { } method)
             return MethodMismatch.Explain(link, method.Name);
         return heartbeats.Header.Explain(RunHeader.Of(link), link.PeerName);
     }
@@ -93,8 +91,7 @@ internal sealed class RequestHandler(
 
         return link.Message.Type switch
         {
-            MessageType.Offer or MessageType.StreamRequest =>
-                model!.Methods.Running?.AnswerAsync(link) ?? link.RefuseAsync(RefusalReason.Busy),
+            MessageType.Offer or MessageType.StreamRequest => model!.Method.AnswerAsync(link),
             MessageType.Fetch => model!.Server.AnswerAsync(link, FetchRequest.Read(link)),
             MessageType.MapRequest => MemorySharing.AnswerAsync(endpoint, link),
             MessageType.CircuitRequest or MessageType.CallBackRequest => PeerRelay.AnswerAsync(link),

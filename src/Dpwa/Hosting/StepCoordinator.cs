@@ -18,7 +18,7 @@ namespace Dpwa.Hosting;
 /// followed by <see cref="UpdateWaitAsync"/>. The <see cref="Join"/> comes before the first, and the <see cref="Merge"/> after the last.
 /// </remarks>
 internal sealed class StepCoordinator(
-    WorkerContext context, Heartbeats heartbeats, RunSessions sessions, TrainingStart start, MethodSelection methods, Replica replica,
+    WorkerContext context, Heartbeats heartbeats, RunSessions sessions, TrainingStart start, IMethod method, Replica replica,
     LiveModel live, SnapshotServer server, TrainingLoop loop) : IDisposable
 {
     private bool _isWaiting;
@@ -57,8 +57,8 @@ internal sealed class StepCoordinator(
         live.Loss = loss;
         HasTrained = true;
         server.Pinned.ReleaseExpired(heartbeats);
-        methods.Method.BeginStep(loss);
-        RelayCatchUp?.Check(methods.Method);
+        method.BeginStep(loss);
+        RelayCatchUp?.Check(method);
         if (loop.Timer is { } timer)
             timer.AddExchange(context.Now - began);
         else
@@ -76,7 +76,7 @@ internal sealed class StepCoordinator(
         live.Loss = loss;
         _isWaiting = true;
         TimeSpan began = context.Now;
-        UpdateResult? result = await methods.Method.EndStepAsync(loss, wait, limit).ConfigureAwait(false);
+        UpdateResult? result = await method.EndStepAsync(loss, wait, limit).ConfigureAwait(false);
         loop.Timer?.AddExchange(context.Now - began);
         _isWaiting = result is null;
         return result;
@@ -86,7 +86,7 @@ internal sealed class StepCoordinator(
     public void WeightsLoaded()
     {
         if (start.IsRecorded)
-            methods.Method.WeightsLoaded();
+            method.WeightsLoaded();
         else
             start.WeightsLoaded();
     }
@@ -94,7 +94,7 @@ internal sealed class StepCoordinator(
     /// <summary>Frees the snapshots.</summary>
     public void Dispose()
     {
-        methods.Running?.Dispose();
+        method.Dispose();
         server.Returned = null;
         server.Pinned.Release(static _ => true);
         replica.Dispose();
@@ -106,9 +106,8 @@ internal sealed class StepCoordinator(
         if (!LogsPlan || loop.Scaling.WorldSize == 1)
             return;
 
-        string method = methods.Method.Name;
-        loop.Text.LogPlan(method);
-        if (loop.Plan.Request is { HasOwnData: true } && method == GossipMethods.Sparse)
+        loop.Text.LogPlan(method.Name);
+        if (loop.Plan.Request is { HasOwnData: true } && method.Name == GossipMethods.Sparse)
             context.Log.SparseWithOwnData();
     }
 }

@@ -19,16 +19,16 @@ internal sealed class TrainerWiring(WorkerParts worker)
     {
         WorkerContext context = _parts.Context;
         RunSessions sessions = worker.Sessions;
-        MethodSelection methods = _model.Methods;
+        IMethod method = _model.Method;
         var start = new TrainingStart(sessions, _parts.Replica, _parts.Live, _parts.Hashes, worker.Entry.Experiment, worker.Start);
         var join = new JoinCoordinator(
-            context, sessions, worker.Tasks, start, methods, _parts.Live, worker.Rejections, worker.Entry, Admission, CreateProbe(),
+            context, sessions, worker.Tasks, start, method, _parts.Live, worker.Rejections, worker.Entry, Admission, CreateProbe(),
             CreateJoin);
         var merge = new MergeCoordinator(
-            context, sessions, worker.Tasks, start, methods, _parts.Replica, _parts.Live, _parts.Policies, _parts.Results, worker.Loop,
+            context, sessions, worker.Tasks, start, method, _parts.Replica, _parts.Live, _parts.Policies, _parts.Results, worker.Loop,
             CreateMerging, CreateEndedRun);
         return new StepCoordinator(
-            context, worker.Heartbeats, sessions, start, methods, _parts.Replica, _parts.Live, _parts.Server, worker.Loop)
+            context, worker.Heartbeats, sessions, start, method, _parts.Replica, _parts.Live, _parts.Server, worker.Loop)
         {
             Join = join,
             Merge = merge,

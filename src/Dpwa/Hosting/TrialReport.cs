@@ -34,7 +34,7 @@ internal sealed record TrialReport
     /// <summary>The steps of each of these equal workers; null if the length of the run is unknown.</summary>
     public double? StepsPerWorker { get; init; }
 
-    /// <summary>Whether the program has loaded the checkpoint of a run, which then decides the method and the accumulation.</summary>
+    /// <summary>Whether the program has loaded the checkpoint of a run, which then decides the accumulation.</summary>
     public bool Resumes { get; init; }
 
     /// <summary>Whether each worker has its own data set, of which the trial has seen only one.</summary>

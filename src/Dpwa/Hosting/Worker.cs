@@ -422,7 +422,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     }
 
     private DiscoveryWatch WatchPeers(DiscoveryOptions discovery) => new(
-        IDiscovery.Of(discovery),
+        new FolderDiscovery(Path.GetFullPath(discovery.Folder!)),
         _self with { Port = ((IPEndPoint)Runtime.EndPoints[0]).Port },
         discovery.Workers,
         Parts.Endpoint.AddPeer,

@@ -128,7 +128,7 @@ internal sealed class WorkerParts
         };
         var modelParts = new ModelParts(parts, Sessions);
         Model = modelParts;
-        _handler.Model = new ServedModel(model.Layout, modelParts.Methods, parts.Server, modelParts.Supply);
+        _handler.Model = new ServedModel(model.Layout, modelParts.Method, parts.Server, modelParts.Supply);
         return modelParts;
     }
 
@@ -141,7 +141,7 @@ internal sealed class WorkerParts
     /// <summary>Shuts down, and ends what is still in progress.</summary>
     public void Close()
     {
-        Model?.Running?.Close();
+        Model?.Method.Close();
         if (!Endpoint.TryClose(Heartbeats.Close()))
             Endpoint.Connections.AbortBusy();
         Heartbeats.Sender.Wake();

@@ -151,7 +151,7 @@ internal sealed class WorkerRuntime
             PublishedStep = newest is { IsAnchor: true } ? Parts.History.Step : (long?)newest?.Step,
             DuplicateNames = _endpoint.DuplicateNames(),
             Peers = Peers,
-            Decisions = Parts.Model is { Running: { } method } model ? method.Describe(model.Parts.Decisions.Status()) : new(),
+            Decisions = Parts.Model is { } model ? model.Method.Describe(model.Parts.Decisions.Status()) : new(),
             Progress = Parts.Loop.Progress.Fraction,
             SecondsLeft = Parts.Loop.Progress.TimeLeft?.TotalSeconds,
             LrFactor = Parts.Loop.Scaling.Factor,
@@ -170,7 +170,7 @@ internal sealed class WorkerRuntime
         Parts.Sessions.Current.Ended?.Close();
         byte[] record = Parts.Heartbeats.Close();
         _observed.Dispose();
-        Parts.Model?.Running?.Close();
+        Parts.Model?.Method.Close();
 
         // Let running calls finish, so that peers see a clean shutdown instead of a failure.
         long start = Waiter.Time.GetTimestamp();

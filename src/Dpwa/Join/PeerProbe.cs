@@ -20,7 +20,7 @@ internal readonly record struct ProbedPeer(ulong Id, Response<ModelInfo> Pong);
 /// </param>
 internal sealed record ProbeResult(ProbedPeer[] Peers, Manifest? Found = null);
 
-/// <summary>Asks the peers for their progress before the first step. Their responses also carry the method of the run.</summary>
+/// <summary>Asks the peers for their progress before the first step.</summary>
 /// <remarks>
 /// A starting worker does not know whether its run is already in progress. One random peer cannot tell it, because that
 /// peer may be a newcomer too. So the probe pings many peers at once, sorts them by the steps in their models, and
@@ -72,7 +72,7 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
         if (!HasAnyTrained(peers))
             manifest = await FetchRelayManifestAsync(deadline).ConfigureAwait(false);
         else if (needsDescription)
-            manifest = await FetchManifestAndCountVoteAsync(context.Peers.Record(peers[0].Id)).ConfigureAwait(false);
+            manifest = await FetchManifestAsync(context.Peers.Record(peers[0].Id)).ConfigureAwait(false);
         return new ProbeResult(peers, manifest);
     }
 
@@ -115,7 +115,7 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
             await context.PauseAsync(RetryDelay).ConfigureAwait(false);
         if (context.Peers.Relay is not { Keeps: true } relay)
             return null;
-        return await FetchManifestAndCountVoteAsync(relay.Record).ConfigureAwait(false);
+        return await FetchManifestAsync(relay.Record).ConfigureAwait(false);
     }
 
     /// <summary>Pings peers at the same time. Returns their responses and the known ones, the most advanced first.</summary>
@@ -140,11 +140,8 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
         return new ProbedPeer(id, pong);
     }
 
-    /// <summary>
-    /// Fetches a source's manifest, and counts its vote for the method of the run. Returns null if the fetch fails, or if the
-    /// source's run does not fit this worker.
-    /// </summary>
-    private async Task<Manifest?> FetchManifestAndCountVoteAsync(PeerRecord? source)
+    /// <summary>Fetches a source's manifest. Returns null if that fails, or if the source's run does not fit this worker.</summary>
+    private async Task<Manifest?> FetchManifestAsync(PeerRecord? source)
     {
         if (source is null)
             return null;
@@ -155,9 +152,6 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
         RunHeader own = heartbeats.Header;
         if (!own.TrainsLike(found.Header) || own.ConflictWith(found.Header) is not null)
             return null;
-
-        // The rest of the description is applied later. The run's method is needed now, because it is what copies the model.
-        heartbeats.Identity.CountVote(found.Header.Method.Saved);
         if (found.IsOrphaned)
             return found;
 

@@ -76,7 +76,6 @@ internal sealed class RunEntry(
     public void Apply(RunDescription run, bool isLive, bool hasWeights = true)
     {
         heartbeats.History.Restore(run.Members);
-        heartbeats.Identity.CountVote(run.Header.Method.Saved);
         foreach (StableHash dataset in run.Datasets)
             currentData().Remember(dataset);
 

@@ -20,15 +20,25 @@ internal enum EntryPhase : byte
     Established,
 }
 
+/// <summary>The method of a worker, as far as its header tells it. The values are part of the protocol.</summary>
+internal enum AnnouncedMethod : byte
+{
+    /// <summary>The worker has another method, or no model yet.</summary>
+    None = 0,
+
+    AdPsgd = 254,
+    Sparse = 255,
+}
+
 /// <summary>
 /// The header on every message of a worker, by which peers recognize workers of other runs. A tool or a relay sends none.
 /// </summary>
 /// <param name="Run">The run that the worker belongs to.</param>
 /// <param name="Terms">The terms of its plan.</param>
 /// <param name="Fingerprint">The fingerprint of its model's layout; 0 until that is known.</param>
-/// <param name="Method">Its vote for the method of the run.</param>
+/// <param name="Method">Its method.</param>
 /// <param name="Step">The number of steps that it has started, from which peers estimate its speed.</param>
-internal readonly record struct RunHeader(RunId Run, RunTerms Terms, ulong Fingerprint, MethodVote Method, ulong Step = 0)
+internal readonly record struct RunHeader(RunId Run, RunTerms Terms, ulong Fingerprint, AnnouncedMethod Method, ulong Step = 0)
 {
     /// <summary>The <see cref="Membership.Experiment.Hash"/> of the worker; 0 until it begins to enter the run.</summary>
     public uint Experiment { get; init; }
@@ -37,6 +47,14 @@ internal readonly record struct RunHeader(RunId Run, RunTerms Terms, ulong Finge
 
     public int Rank { get; init; }
 
+    /// <summary>The name of <see cref="Method"/>; null if the header does not tell it.</summary>
+    public string? MethodName => Method switch
+    {
+        AnnouncedMethod.AdPsgd => GossipMethods.AdPsgd,
+        AnnouncedMethod.Sparse => GossipMethods.Sparse,
+        _ => null,
+    };
+
     /// <summary>Returns the header of the last message of a call; <c>default</c> if it has no valid one.</summary>
     public static RunHeader Of(ICall call) => Read(call.Message.Header);
 
@@ -44,7 +62,7 @@ internal readonly record struct RunHeader(RunId Run, RunTerms Terms, ulong Finge
     public static RunHeader Read(WireReader reader)
     {
         var header = new RunHeader(
-            reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Fixed<MethodVote>(), reader.Fixed<ulong>());
+            reader.Fixed<RunId>(), reader.Fixed<RunTerms>(), reader.Fixed<ulong>(), reader.Fixed<AnnouncedMethod>(), reader.Fixed<ulong>());
         if (!reader.Rest.IsEmpty)
         {
             header = header with
@@ -64,7 +82,7 @@ internal readonly record struct RunHeader(RunId Run, RunTerms Terms, ulong Finge
         Untrusted.Require(fields is not null);
         byte number = (byte)Untrusted.Number(fields.Number, byte.MaxValue);
         var run = new RunId(fields.Value, number, (RunPrecedence)Untrusted.Known(fields.Precedence));
-        var method = new MethodVote((byte)Untrusted.Number(fields.Vote, byte.MaxValue));
+        var method = (AnnouncedMethod)Untrusted.Number(fields.Vote, byte.MaxValue);
         return new RunHeader(run, RunTerms.From(fields.Terms), fields.Fingerprint, method, fields.Step);
     }
 
@@ -76,7 +94,7 @@ internal readonly record struct RunHeader(RunId Run, RunTerms Terms, ulong Finge
         Precedence = (Schema.RunPrecedence)Run.Precedence,
         Terms = Terms.ToSchema(),
         Fingerprint = Fingerprint,
-        Vote = Method.Value,
+        Vote = (int)Method,
         Step = Step,
     };
 
@@ -111,6 +129,10 @@ internal readonly record struct RunHeader(RunId Run, RunTerms Terms, ulong Finge
             return RefusalReason.OtherTerms;
         return null;
     }
+
+    /// <summary>Returns true if both headers name a method, and the two differ; otherwise, false.</summary>
+    public bool HasOtherMethodThan(in RunHeader theirs) =>
+        MethodName is not null && theirs.MethodName is not null && Method != theirs.Method;
 
     /// <summary>Returns true if the peer is known to have this model, in the same training of its program; otherwise, false.</summary>
     public bool TrainsLike(in RunHeader theirs) => Fingerprint == theirs.Fingerprint && !Run.HasOtherNumberThan(theirs.Run);

@@ -15,8 +15,6 @@ internal sealed class RunIdentity
     private readonly Lock _lock = new();
     private RunId _id;
     private RunTerms _terms;
-    private MethodVote _method;
-    private bool _isMethodFixed;
 
     public RunIdentity(RpcEndpoint endpoint, byte number, RunPrecedence precedence)
     {
@@ -37,33 +35,16 @@ internal sealed class RunIdentity
     /// <summary>The fingerprint of the model's layout; 0 until that is known.</summary>
     public ulong Fingerprint { get; set; }
 
+    /// <summary>The method, which is set together with the <see cref="Fingerprint"/>.</summary>
+    public AnnouncedMethod Method { get; set; }
+
     /// <summary>The header of this worker's messages, without its step.</summary>
     public RunHeader Header
     {
         get
         {
             lock (_lock)
-                return new(_id, _terms, Fingerprint, _method);
-        }
-    }
-
-    /// <summary>Counts a vote for the run's method. The greatest vote wins, until <see cref="FixMethod"/> is called.</summary>
-    public void CountVote(MethodVote vote)
-    {
-        lock (_lock)
-        {
-            if (!_isMethodFixed && vote.Value > _method.Value)
-                _method = vote;
-        }
-    }
-
-    /// <summary>Sets this worker's final vote for the method.</summary>
-    public void FixMethod(MethodVote vote)
-    {
-        lock (_lock)
-        {
-            _method = vote;
-            _isMethodFixed = true;
+                return new(_id, _terms, Fingerprint, Method);
         }
     }
 

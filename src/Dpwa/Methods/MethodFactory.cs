@@ -10,38 +10,21 @@ using Dpwa.Reconciliation;
 namespace Dpwa.Methods;
 
 /// <summary>Creates the method that the options name.</summary>
-/// <remarks>
-/// All workers of a run must use the same method. With <c>method: auto</c>, a worker therefore only votes for AD-PSGD or
-/// sparse gossip at first, and the method is created later with <see cref="Create"/>. A worker whose options fix one of the
-/// two announces that, so that the others follow.
-/// </remarks>
 internal static class MethodFactory
 {
-    /// <summary>Creates the method if the options determine it. Otherwise, proposes one to the peers, and returns null.</summary>
-    public static IMethod? CreateOrPropose(MethodParts parts)
+    public static IMethod Create(MethodParts parts)
     {
         DpwaOptions options = parts.Context.Options;
-        OneWayMethod? oneWay = options.Method == GossipMethods.GoSgd ? new GoSgd() : options.CustomMethod?.Invoke();
-        if (oneWay is not null || options.Method == GossipMethods.Pull)
+        if (options.CustomMethod?.Invoke() is { } custom)
+            return OneWayWiring.Create(parts, custom, custom.RequiresCommonModel ? MethodKind.CommonModel : MethodKind.AnyLag);
+
+        return GossipMethods.Resolve(options, parts.Replica.Layout.PayloadLength) switch
         {
-            parts.Heartbeats.Identity.FixMethod(default);
-            return oneWay is null ? CreatePull(parts) : OneWayWiring.Create(parts, oneWay, KindOf(oneWay));
-        }
-
-        if (options.Method != GossipMethods.Auto || !MethodChoice.MayUseSparse(options))
-            return Create(parts, options.Method == GossipMethods.Sparse);
-        bool prefersSparse = MethodChoice.PrefersSparse(options, parts.Replica.Layout.PayloadLength);
-        parts.Heartbeats.Identity.CountVote(MethodVote.Proposed(prefersSparse, parts.Heartbeats.Rank));
-        return null;
-    }
-
-    /// <summary>Creates AD-PSGD or sparse gossip, which peers with <c>method: auto</c> then follow.</summary>
-    public static IMethod Create(MethodParts parts, bool isSparse)
-    {
-        parts.Heartbeats.Identity.FixMethod(MethodVote.Fixed(isSparse));
-        if (!isSparse)
-            return CreateAdPsgd(parts);
-        return OneWayWiring.Create(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), MethodKind.Sparse);
+            GossipMethods.Sparse => CreateSparse(parts),
+            GossipMethods.GoSgd => OneWayWiring.Create(parts, new GoSgd(), MethodKind.Averaging),
+            GossipMethods.Pull => CreatePull(parts),
+            _ => CreateAdPsgd(parts),
+        };
     }
 
     /// <summary>Creates the receiving half of sparse gossip, for a relay.</summary>
@@ -49,12 +32,8 @@ internal static class MethodFactory
     public static AnchorFollower CreateFollower(WorkerContext context) => new(context, new SparseGossip(modelSize: 0));
 
     /// <summary>Returns true if the method may read the snapshots of peers on the same machine from their memory.</summary>
-    public static bool ReadsSharedMemory(DpwaOptions options, ParameterLayout layout) => options.Method switch
-    {
-        GossipMethods.Auto => options.CustomMethod is null && !MethodChoice.PrefersSparse(options, layout.PayloadLength),
-        GossipMethods.AdPsgd or GossipMethods.Pull => true,
-        _ => false,
-    };
+    public static bool ReadsSharedMemory(DpwaOptions options, ParameterLayout layout) =>
+        options.CustomMethod is null && GossipMethods.Resolve(options, layout.PayloadLength) is GossipMethods.AdPsgd or GossipMethods.Pull;
 
     /// <summary>Returns a worker's upload in a step if no link limits it; null for a custom method.</summary>
     /// <remarks>For the methods that send whole models, it is an upper bound, because a busy peer refuses an exchange.</remarks>
@@ -74,15 +53,15 @@ internal static class MethodFactory
         return PacketFormat.UsualStatusBytes(workers) + layout.Tensors.Sum(tensor => sparse.EstimateBytesPerStep(tensor, workers));
     }
 
-    private static MethodKind KindOf(OneWayMethod method)
+    private static OneWayHost CreateSparse(MethodParts parts)
     {
-        if (method is GoSgd)
-            return MethodKind.Averaging;
-        return method.RequiresCommonModel ? MethodKind.CommonModel : MethodKind.AnyLag;
+        parts.Heartbeats.Identity.Method = AnnouncedMethod.Sparse;
+        return OneWayWiring.Create(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), MethodKind.Sparse);
     }
 
     private static AdPsgdMethod CreateAdPsgd(MethodParts parts)
     {
+        parts.Heartbeats.Identity.Method = AnnouncedMethod.AdPsgd;
         parts.Transport.Pool.ExchangesAreMutual = true;
         var swaps = new ModelSwap(
             parts.Context, parts.Transport, parts.Replica, parts.History, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,

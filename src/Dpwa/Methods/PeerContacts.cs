@@ -25,8 +25,7 @@ internal sealed class PeerContacts(
 
     private const string NoneAvailable = "no peer is available: all are down or waiting to be retried";
 
-    private readonly GossipRule _rule =
-        context.Options.Rule ?? (context.Options.Topology == Topology.Hosts ? new HostRule() : new RandomRule());
+    private readonly GossipRule _rule = context.Options.Rule ?? new RandomRule();
 
     private string _whyNoneIsAvailable = NoneAvailable;
     private ulong _exchanges;

@@ -6,7 +6,6 @@ namespace Dpwa.Peers;
 internal sealed class PeerList
 {
     private readonly Dictionary<ulong, int> _indexById;
-    private readonly Lazy<ILookup<string, int>> _byHost;
     private readonly Lazy<ImmutableArray<string>> _names;
 
     /// <summary>Creates a list of workers, in the order of the configuration.</summary>
@@ -17,7 +16,6 @@ internal sealed class PeerList
         Ids = [.. Workers.Select(n => NameHash.Of(n.Name))];
         _indexById = Ids.Select((id, index) => KeyValuePair.Create(id, index)).ToDictionary();
         _names = new(() => [.. Workers.Select(worker => worker.Name)]);
-        _byHost = new(() => Enumerable.Range(0, Workers.Length).ToLookup(index => Workers[index].Host, StringComparer.Ordinal));
     }
 
     /// <summary>The workers.</summary>
@@ -36,9 +34,6 @@ internal sealed class PeerList
 
     /// <summary>Returns the index of the worker with a name, or −1.</summary>
     public int IndexOf(string name) => IndexOf(NameHash.Of(name));
-
-    /// <summary>Returns the indices of all workers on the same machine as a given worker, including that worker.</summary>
-    public IEnumerable<int> OnMachineOf(int index) => _byHost.Value[Workers[index].Host];
 
     /// <summary>Returns the list with one more worker, or with a changed address.</summary>
     public PeerList With(WorkerAddress worker)

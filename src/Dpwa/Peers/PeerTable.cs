@@ -60,10 +60,6 @@ internal sealed class PeerTable
     /// <summary>The names of all workers.</summary>
     public IReadOnlyList<string> Names => _workers.Names;
 
-    /// <summary>The names of the peers on this worker's machine.</summary>
-    public IEnumerable<string> Neighbors =>
-        Self < 0 ? [] : _workers.OnMachineOf(Self).Where(worker => worker != Self).Select(worker => _workers.Workers[worker].Name);
-
     /// <summary>Adds a worker, or gives a known one a new address. It then keeps its position, and begins a new record.</summary>
     /// <returns>true if a known worker has moved; otherwise, false.</returns>
     public bool Add(WorkerAddress worker)

@@ -64,7 +64,7 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
 
     private double? GivenFactor => context.Options.LearningRateFactor;
 
-    private bool IsSparse => heartbeats.Header.Method.IsSparse;
+    private bool IsSparse => heartbeats.Identity.Method == AnnouncedMethod.Sparse;
 
     /// <summary>Returns the scale for the next step.</summary>
     /// <param name="kind">The optimizer.</param>

@@ -219,14 +219,14 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     }
 
     private static bool AreHeadersInConflict(in RunHeader one, in RunHeader other) =>
-        one.ConflictWith(other) is not null || one.Run.HasOtherCheckpointThan(other.Run) || one.Method.Contradicts(other.Method);
+        one.ConflictWith(other) is not null || one.Run.HasOtherCheckpointThan(other.Run) || one.HasOtherMethodThan(other);
 
     private static Failure ExplainHeaders(in RunHeader own, in RunHeader theirs, string peer)
     {
         if (own.ConflictWith(theirs) == RefusalReason.OtherModel)
             return new Failure(FailureKind.OtherModel, $"{peer} runs another model");
-        if (own.Method.Contradicts(theirs.Method))
-            return MethodMismatch.Explain(peer, theirs.Method.Name, own.Method.Name);
+        if (own.HasOtherMethodThan(theirs))
+            return MethodMismatch.Explain(peer, theirs.MethodName!, own.MethodName!);
         return own.Explain(theirs, peer);
     }
 

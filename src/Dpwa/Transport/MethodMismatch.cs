@@ -21,8 +21,14 @@ internal readonly record struct MethodMismatch(string Name) : IMessage
         return Explain(call.PeerName, Untrusted.Text(theirs ?? ""), own);
     }
 
-    public static Failure Explain(string peer, string theirs, string own) =>
-        new(FailureKind.OtherMethod, $"{peer} uses the method {theirs}, but this worker uses {own}");
+    public static Failure Explain(string peer, string theirs, string own)
+    {
+        // No option selects a custom method.
+        string remedy = GossipMethods.Names.Contains(theirs)
+            ? $"To train with it, pass '--method {theirs}' to dpwa run, or set 'method: {theirs}' in the configuration"
+            : "Use the same method in every worker";
+        return new(FailureKind.OtherMethod, $"{peer} uses the method {theirs}, but this worker uses {own}. {remedy}");
+    }
 
     public void Write(ref WireWriter writer) => writer.Message(new Schema.MethodMismatch { Method = Name });
 }

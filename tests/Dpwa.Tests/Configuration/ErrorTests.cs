@@ -17,11 +17,19 @@ public sealed class ErrorTests : IDisposable
     [InlineData("clock: {value: 1}", 9, "unknown key 'value'")]
     [InlineData("workers: []", 1, "duplicate key 'workers'; it is already set at line 1, column 1")]
     [InlineData("nodes: []", 1, "'nodes' and 'workers' (at line 1, column 1) are two names for the same key; keep only 'workers'")]
-    [InlineData("discovery: {port: 0}", 19, "discovery.port must be an integer from 1 to 65535, but is '0'")]
-    [InlineData("discovery: {}", 1, "discovery needs exactly one of gossip, folder and dns")]
+    [InlineData("discovery: {gossip: 0}", 21, "discovery.gossip must be an integer from 1 to 4096, but is '0'")]
+    [InlineData("discovery: {}", 1, "discovery needs exactly one of gossip and folder")]
     [InlineData("port: {{ .Values.port }}", 8, "a key must be a plain string; put quotes around values that contain brackets")]
     [InlineData("tls: {authority: a, certificate: b}", 6, "tls.key is missing")]
     public void Keys(string line, int column, string message) => Check(line, column, message);
+
+    [Theory]
+    [InlineData("topology: hosts", 1, "the key topology has been removed; delete it, because peers are chosen at random")]
+    [InlineData(
+        "discovery: {dns: workers}", 13,
+        "the key discovery.dns has been removed; use a shared 'folder', or join with a token from 'dpwa token'")]
+    [InlineData("discovery: {port: 4000}", 13, "the key discovery.port has been removed together with discovery.dns; delete it")]
+    public void A_removed_key_is_an_error_with_a_remedy(string line, int column, string message) => Check(line, column, message);
 
     [Theory]
     [InlineData("fetch_probability: 1.5", 20, "fetch_probability must be a number from 0 to 1, but is '1.5'")]
@@ -47,9 +55,6 @@ public sealed class ErrorTests : IDisposable
     [Theory]
     [InlineData("exchange_deadline_ms: 1000", 1, "exchange_deadline_ms must be at least timeout_ms: 2500")]
     [InlineData("transport: shared_memory\nmethod: gosgd", 1, "the method gosgd does not support shared_memory; use 'transport: auto'")]
-    [InlineData(
-        "topology: hosts\nmethod: sparse", 1,
-        "the method sparse sends to all peers, so it cannot follow a topology or a custom rule; remove that")]
     [InlineData("max_upload: 0.01", 1, "at this max_upload, transfers would time out; raise timeout_ms to 13108 or more")]
     [InlineData("cluster_key: {}", 1, "cluster_key needs exactly one of file and environment")]
     [InlineData("cluster_key: {file: a}\ntls: b", 1, "tls and cluster_key cannot be combined; remove one of them")]
@@ -116,7 +121,7 @@ public sealed class ErrorTests : IDisposable
                 (5, 16, "interpolation has the unknown value 'los'; did you mean 'loss'?"),
                 (6, 1, "unknown key 'colour'; expected: workers, discovery, method, lr_factor, fetch_probability, "
                     + "exchange_every, timeout_ms, exchange_deadline_ms, outage_timeout_ms, transport, max_upload, bootstrap, final_model, "
-                    + "policies, cluster_key, tls, cluster, run, seed, topology, max_serves, max_connections, interpolation, constant, "
+                    + "policies, cluster_key, tls, cluster, run, seed, max_serves, max_connections, interpolation, constant, "
                     + "divergence_threshold"),
             ],
             Configs.ErrorsOf(yaml).Select(e => (e.Line, e.Column, e.Message)));

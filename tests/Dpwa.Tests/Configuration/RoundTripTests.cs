@@ -35,7 +35,6 @@ public class RoundTripTests
                 MaxServes = timeout,
                 Bootstrap = isOdd ? BootstrapSource.Peer : BootstrapSource.None,
                 Seed = seed,
-                Topology = isOdd ? Topology.Hosts : Topology.Random,
                 ExchangeEvery = timeout,
             });
 

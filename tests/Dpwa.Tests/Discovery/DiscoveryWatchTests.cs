@@ -30,7 +30,7 @@ public sealed class DiscoveryWatchTests : IDisposable
             await Later(() => peers.GetValueOrDefault(first.Name) == "10.0.0.1:1", "it is known");
             folder.Join(back);
             await Later(() => peers.GetValueOrDefault(first.Name) == "[fd00::2]:2", "it is known at its new address");
-            Assert.Equal(2, (await folder.ReadAsync(default)).Count);
+            Assert.Equal(2, folder.Read().Length);
             folder.Leave(back);
             await Later(() => peers.IsEmpty, "it is gone");
         }
@@ -90,7 +90,7 @@ public sealed class DiscoveryWatchTests : IDisposable
     [Theory]
     [InlineData(-6, "w1")]
     [InlineData(24 * 60, "other w1")]
-    public async Task A_worker_expires_if_its_file_is_not_renewed_for_minutes(int minutes, string workers)
+    public void A_worker_expires_if_its_file_is_not_renewed_for_minutes(int minutes, string workers)
     {
         var folder = new FolderDiscovery(_directory.Location);
         folder.Join(new("other", "10.0.0.1", 1));
@@ -98,7 +98,7 @@ public sealed class DiscoveryWatchTests : IDisposable
         folder.Join(new("w1", "10.0.0.2", 1));
         foreach (string another in (string[])["notes.txt", "w1@a@b"])
             File.WriteAllText(Path.Combine(_directory.Location, another), "");
-        Assert.Equal(workers.Split(' '), (await folder.ReadAsync(default)).Select(worker => worker.Name).Order());
+        Assert.Equal(workers.Split(' '), folder.Read().Select(worker => worker.Name).Order());
     }
 
     [Fact]
@@ -106,7 +106,7 @@ public sealed class DiscoveryWatchTests : IDisposable
     {
         var peers = new ConcurrentDictionary<string, string>();
         int failures = 0;
-        await using DiscoveryWatch watch = Watch(new("w1", "h", 1), peers, new FixedList(() =>
+        await using DiscoveryWatch watch = Watch(new("w1", "h", 1), peers, new FixedList(_directory.Location, () =>
         {
             if (!peers.IsEmpty)
                 throw new IOException($"failure {++failures}");
@@ -120,24 +120,11 @@ public sealed class DiscoveryWatchTests : IDisposable
     [Fact]
     public async Task Disposing_the_watch_ends_the_wait_for_the_first_read()
     {
-        DiscoveryWatch watch = Watch(new("w1", "h", 1), new(), new FixedList(() => throw new IOException("no list")));
+        DiscoveryWatch watch = Watch(new("w1", "h", 1), new(), new FixedList(_directory.Location, () => throw new IOException("no list")));
         Assert.False(watch.FirstRead.IsCompleted);
         await watch.DisposeAsync();
         await watch.FirstRead.WaitAsync(TestContext.Current.CancellationToken);
     }
-
-    /// <summary>A name server returns all addresses of a name. localhost has one or two.</summary>
-    [Fact]
-    public async Task DNS_discovery_lists_the_addresses_of_a_host_name() =>
-        Assert.Contains(
-            "127.0.0.1 at 127.0.0.1:4000",
-            (await new DnsDiscovery("localhost", 4000).ReadAsync(default)).Select(worker => worker.ToString()));
-
-    [Fact]
-    public void DNS_discovery_lists_a_worker_with_IPv4_and_IPv6_once() =>
-        Assert.Equal(
-            ["10.0.0.7", "10.0.0.8"],
-            DnsDiscovery.Of([.. "fd00::7 10.0.0.7 fd00::8 10.0.0.8".Split(' ').Select(IPAddress.Parse)], 1).Select(worker => worker.Name));
 
     [Fact]
     public async Task Workers_discovered_through_a_folder_train_one_model()
@@ -171,7 +158,7 @@ public sealed class DiscoveryWatchTests : IDisposable
     {
         int looks = 0;
         await using DiscoveryWatch watch = new(
-            new FixedList(() => looks++), new("w1", "h", 1), workers, _ => { }, _ => { }, _warnings.Enqueue, _time);
+            new FixedList(_directory.Location, () => looks++), new("w1", "h", 1), workers, _ => { }, _ => { }, _warnings.Enqueue, _time);
         await Later(() => looks > 60, "it has looked for two minutes");
         Assert.Equal(warning is null ? [] : [warning], _warnings);
     }
@@ -198,12 +185,12 @@ public sealed class DiscoveryWatchTests : IDisposable
         Assert.Equal(("other", 7), (back.Bootstrap(wait).Peer, own.Values()[0]));
     }
 
-    private sealed class FixedList(Action looked) : IDiscovery
+    private sealed class FixedList(string path, Action looked) : FolderDiscovery(path)
     {
-        public Task<IReadOnlyList<WorkerAddress>> ReadAsync(CancellationToken ct)
+        public override WorkerAddress[] Read()
         {
             looked();
-            return Task.FromResult<IReadOnlyList<WorkerAddress>>([new("w1", "h", 1), new("w2", "h", 2)]);
+            return [new("w1", "h", 1), new("w2", "h", 2)];
         }
     }
 
@@ -218,7 +205,7 @@ public sealed class DiscoveryWatchTests : IDisposable
         },
         what);
 
-    private DiscoveryWatch Watch(WorkerAddress self, ConcurrentDictionary<string, string> peers, IDiscovery? list = null) =>
+    private DiscoveryWatch Watch(WorkerAddress self, ConcurrentDictionary<string, string> peers, FolderDiscovery? list = null) =>
         new(
             list ?? new FolderDiscovery(_directory.Location),
             self,

@@ -1,4 +1,5 @@
 using System.Text.RegularExpressions;
+using Dpwa.Methods;
 using Dpwa.Tests.Configuration;
 
 namespace Dpwa.Tests.Docs;
@@ -52,10 +53,13 @@ public sealed partial class MethodsDocumentTests
     }
 
     [Fact]
-    public void Every_method_except_sparse_gossip_follows_a_topology()
+    public void Every_method_except_sparse_gossip_follows_a_custom_rule()
     {
         foreach (string method in GossipMethods.Names.Except(["sparse"]))
-            DpwaOptions.Parse($"{Workers}method: {method}\ntopology: hosts").Validate();
+            WithRule(method).Validate();
+        Assert.Contains("cannot follow a custom rule", Assert.ThrowsAny<Exception>(WithRule("sparse").Validate).Message);
+
+        static DpwaOptions WithRule(string method) => DpwaOptions.Parse($"{Workers}method: {method}") with { Rule = new RandomRule() };
     }
 
     private static IEnumerable<string> Rows() =>

@@ -38,7 +38,7 @@ internal static class Inside
 
     /// <summary>Returns true if no exchange of the worker is under way, its own or a peer's; otherwise, false.</summary>
     /// <remarks>A one-way method has no exchanges.</remarks>
-    public static bool IsIdle(DpwaConnection connection) => connection.Worker.Parts.Model?.Running switch
+    public static bool IsIdle(DpwaConnection connection) => connection.Worker.Parts.Model?.Method switch
     {
         AdPsgdMethod swaps => swaps.Exchange.IsIdle,
         PullMethod pulls => pulls.Exchange.IsIdle,

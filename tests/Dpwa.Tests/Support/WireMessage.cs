@@ -33,7 +33,7 @@ internal readonly record struct WireMessage
     public RunId Run { get; init; }
     public RunTerms Terms { get; init; }
     public ulong Fingerprint { get; init; }
-    public MethodVote Method { get; init; }
+    public AnnouncedMethod Method { get; init; }
     public ulong Step { get; init; }
     public uint Experiment { get; init; }
     public EntryPhase Phase { get; init; }
@@ -93,7 +93,7 @@ internal readonly record struct WireMessage
             Run = runHeader.Fixed<RunId>(),
             Terms = runHeader.Fixed<RunTerms>(),
             Fingerprint = runHeader.Fixed<ulong>(),
-            Method = runHeader.Fixed<MethodVote>(),
+            Method = runHeader.Fixed<AnnouncedMethod>(),
             Step = runHeader.Fixed<ulong>(),
             Experiment = runHeader.Fixed<uint>(),
             Phase = runHeader.Fixed<EntryPhase>(),

@@ -80,13 +80,6 @@ internal sealed record LaunchEnvironment
     /// <summary>Returns this worker's address for a run with discovery. The worker listens on any free port.</summary>
     public WorkerAddress OwnWorker(string name) => new(name, Address(), 0) { Listen = OwnAddress.AllAddresses };
 
-    /// <summary>Returns this worker's address for discovery by DNS. DNS provides no names, so the address is also the name.</summary>
-    public WorkerAddress OwnWorker(int port)
-    {
-        string address = Address();
-        return new(address, address, port) { Listen = OwnAddress.AllAddresses };
-    }
-
     private DpwaConfigurationException Missing(string variable, string because) =>
         Wrong($"{because} is set, but {variable} is not");
 

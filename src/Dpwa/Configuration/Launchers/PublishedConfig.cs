@@ -70,7 +70,7 @@ internal sealed class PublishedConfig(StateStore store, string name, string? dis
             store.Delete(name);
     }
 
-    /// <summary>Returns false if tools get the current workers from a discovery folder or from DNS, and not from the file.</summary>
+    /// <summary>Returns false if tools get the current workers from a discovery folder, and not from the file.</summary>
     private static bool ListsWorkers(DpwaOptions options) => options.Discovery is null or { Gossip: not null };
 
     /// <summary>Returns true if the workers were killed: those that meet in a folder update their files there while they run.</summary>

@@ -77,13 +77,13 @@ internal sealed class SwapTimes(WorkerContext context, WorkerPolicies policies)
             isLinkSlow = _slowSwaps > 1 && _slowPeriod >= MinSlowPeriod;
         }
 
-        if (isLinkSlow && context.Log.Once("slow swaps") is { } log && MethodChoice.MayUseSparse(context.Options))
+        if (isLinkSlow && context.Log.Once("slow swaps") is { } log && GossipMethods.MayUseSparse(context.Options))
             log.SwapsAreSlow();
     }
 
     private bool IsSlow(TimeSpan transfer)
     {
         TimeSpan step = policies.StepTime;
-        return step > TimeSpan.Zero && transfer > MethodChoice.MaxStepsPerSwap * step && transfer > MinSlowSwap;
+        return step > TimeSpan.Zero && transfer > GossipMethods.MaxStepsPerSwap * step && transfer > MinSlowSwap;
     }
 }

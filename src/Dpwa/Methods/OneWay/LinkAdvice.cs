@@ -68,7 +68,7 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
     {
         // With non-IID data and SGD, AD-PSGD is the better method as long as it keeps up at all. With AdamW, it is the worse one.
         bool hasOwnData = heartbeats.Header.Terms.Data == DataKind.Own;
-        double allowedSteps = hasOwnData ? MethodChoice.MaxStepsPerSwap : 1;
+        double allowedSteps = hasOwnData ? GossipMethods.MaxStepsPerSwap : 1;
         bool isFast = context.PayloadBytes <= bytesPerSecond * (allowedSteps * ShortestStep() - roundTrip).TotalSeconds;
         _fastSteps = isFast ? _fastSteps + 1 : 0;
         if (_fastSteps < MinSteps)

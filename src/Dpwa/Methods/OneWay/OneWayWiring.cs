@@ -40,10 +40,6 @@ internal static class OneWayWiring
         var end = new OneWayEnd(
             context, parts.Heartbeats, replica, live, runner, staging, download, replacement, presence, streams, sharesAnchor);
 
-        // After a resume, the peers may take several steps to connect.
-        if (history.Step > 1 && context.Peers.Count > 0)
-            presence.ExpectPeers();
-
         return new OneWayHost(
             context, history, live, parts.Decisions, parts.Results, parts.Steps, runner, staging, download, replacement, copies, presence,
             streams, end)

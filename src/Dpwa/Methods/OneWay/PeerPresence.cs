@@ -44,16 +44,14 @@ internal sealed class PeerPresence(
     /// <summary>Whether so many of the recent steps had no peers that the anchor may differ from theirs.</summary>
     public bool WasAlone => _stepsAlone >= Math.Min(Reconciler.FewSteps, history.Step / 2);
 
-    /// <summary>Lets a shared anchor wait for <see cref="MaxOutageSteps"/> from now on, if no peer is connected.</summary>
-    public void ExpectPeers()
-    {
-        bool waitsInOutage = sharesAnchor && context.Options.OutageTimeout > TimeSpan.Zero;
-        runner.OutageSteps = waitsInOutage ? MaxOutageSteps : 0;
-    }
-
     /// <summary>Records that the streams of a run are about to start.</summary>
     public void BeginConnecting()
     {
+        // After a resume, the peers may take several steps to connect.
+        bool hasResumed = _stepsSinceOpened == 0 && history.Step > 1;
+        if (hasResumed && context.Peers.Count > 0)
+            ExpectPeers();
+
         runner.IsConnecting = sharesAnchor;
         _hasReceived = false;
         _stepsSinceFirstPacket = 0;
@@ -98,6 +96,13 @@ internal sealed class PeerPresence(
             IsAnchorPrivate = false;
         else if (runner.IsAlone)
             IsAnchorPrivate = true;
+    }
+
+    /// <summary>Lets a shared anchor wait for <see cref="MaxOutageSteps"/> from now on, if no peer is connected.</summary>
+    private void ExpectPeers()
+    {
+        bool waitsInOutage = sharesAnchor && context.Options.OutageTimeout > TimeSpan.Zero;
+        runner.OutageSteps = waitsInOutage ? MaxOutageSteps : 0;
     }
 
     private void CountOutageStep()

@@ -280,7 +280,7 @@ internal sealed class ModelStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
     private async ValueTask DownloadAsync(Supplier worker, ModelReader reader, Manifest manifest)
     {
         _follower.Stop();
-        bool follows = manifest is { Header.Method.IsSparse: true, Offer.IsMerged: false };
+        bool follows = manifest is { Header.Method: AnnouncedMethod.Sparse, Offer.IsMerged: false };
         if (follows)
             manifest = await HoldBroadcastsAsync(worker, reader, manifest).ConfigureAwait(false);
 

@@ -27,7 +27,7 @@ internal sealed class ConnectionLimits(RpcEndpoint endpoint)
     public Link[] All => [.. _outgoing, .. _peers, .. _guests, .. _pending, .. _evicted];
 
     /// <summary>Whether this worker rarely meets the same peer again, because it draws from a large cluster.</summary>
-    public bool RarelyMeetsAgain => endpoint.Peers.Count > ManyPeers && endpoint.Options is { Topology: Topology.Random, Rule: null };
+    public bool RarelyMeetsAgain => endpoint.Peers.Count > ManyPeers && endpoint.Options.Rule is null;
 
     /// <summary>The few connections that this worker has opened and kept, the newest first.</summary>
     public IEnumerable<Link> Kept => _outgoing.Reverse();

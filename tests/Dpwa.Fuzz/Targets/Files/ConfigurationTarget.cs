@@ -25,7 +25,6 @@ internal sealed partial class ConfigurationTarget : FuzzTarget
         loss: {}
         divergence_threshold: .2
         method: dpwa
-        topology: hosts
         exchange_every: 2
         transport: shared_memory
         cluster: 'it''s'

@@ -1,4 +1,3 @@
-using Dpwa.Methods;
 using Dpwa.Tests.Shared;
 
 namespace Dpwa.Tests.Configuration.Launchers;
@@ -66,7 +65,7 @@ public sealed class WorkerInfoTests : IDisposable
     [InlineData($"{SlurmStep} SLURM_STEP_NODELIST=a1 SLURM_STEP_TASKS_PER_NODE=2", false)]
     [InlineData($"{SlurmStep} SLURM_STEP_NODELIST=a[1-2] SLURM_STEP_TASKS_PER_NODE=1(x2)", true)]
     public void A_launcher_on_several_machines_gets_sparse_gossip(string variables, bool isSparse) =>
-        Assert.Equal(isSparse, MethodChoice.PrefersSparse(Find(variables, "method: auto").Options, modelBytes: 1000));
+        Assert.Equal(isSparse ? "sparse" : "ad-psgd", GossipMethods.Resolve(Find(variables, "method: auto").Options, modelBytes: 1000));
 
     [Fact]
     public void A_rank_selects_a_worker_of_the_file()
@@ -135,15 +134,9 @@ public sealed class WorkerInfoTests : IDisposable
     public void A_discovered_worker_with_a_rank_gets_its_shard() =>
         Assert.Equal(new DataShard(2, 4), Find("DPWA_RANK=2 DPWA_WORLD_SIZE=4", "discovery: {folder: /shared/run}").Shard);
 
-    [Fact]
-    public void DNS_discovery_names_workers_by_their_addresses() =>
-        Assert.Equal(
-            "10.0.0.7 at 10.0.0.7:4000", Find("", "discovery: {dns: train.default.svc, port: 4000}").Options.Workers[0].ToString());
-
     [Theory]
-    [InlineData("discovery: {}", "discovery needs exactly one of gossip, folder and dns")]
-    [InlineData("discovery: {folder: a, dns: b}", "discovery needs exactly one of gossip, folder and dns")]
-    [InlineData("discovery: {port: 0}", "discovery.port must be an integer from 1 to 65535, but is '0'")]
+    [InlineData("discovery: {}", "discovery needs exactly one of gossip and folder")]
+    [InlineData("discovery: {folder: a, gossip: 2}", "discovery needs exactly one of gossip and folder")]
     [InlineData("exchange_every: 7", "workers is missing")]
     public void Invalid_discovery_settings_are_an_error(string yaml, string message) =>
         Assert.Contains(message, Error("", yaml), StringComparison.Ordinal);

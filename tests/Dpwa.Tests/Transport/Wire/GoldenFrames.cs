@@ -95,10 +95,10 @@ internal static class GoldenFrames
             LedgerBytes(4, 4)),
         new(
             "stream-request",
-            Asking with { Method = new(255) },
+            Asking with { Method = AnnouncedMethod.Sparse },
             new StreamRequest("sparse", true),
             Fields(Text(1, "sparse"), Number(2, 1))),
-        new("stream", Answering with { Method = new(255) }, new RawMessage(MessageType.Stream)),
+        new("stream", Answering with { Method = AnnouncedMethod.Sparse }, new RawMessage(MessageType.Stream)),
         new("status-request", Asking, new StatusRequest(After: 7, WithSketch: true), Fields(Number(1, 7), Number(2, 1))),
         new("status", Answering, new RawMessage(MessageType.Status), Body: StatusBody()),
         new("call-back-request", Asking, new RawMessage(MessageType.CallBackRequest)),
@@ -178,7 +178,9 @@ internal static class GoldenFrames
 
     private static Manifest Described => new(
         new(Run: 1, ContainedSteps: 8), Sequence: 0, "", Layout,
-        new(new(Asking.Run, Terms, Layout.Fingerprint, new(255)), new([], null, null), [new(FingerprintKind.Batch, "batch", [8])], "{}"));
+        new(
+            new(Asking.Run, Terms, Layout.Fingerprint, AnnouncedMethod.Sparse),
+            new([], null, null), [new(FingerprintKind.Batch, "batch", [8])], "{}"));
 
     private static GoldenFrame OfExperiment(string name, MessageType type, WireMessage sender, float factor)
     {

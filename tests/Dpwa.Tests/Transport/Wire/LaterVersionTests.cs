@@ -61,7 +61,7 @@ public class LaterVersionTests
     public void A_run_header_with_more_fields_is_accepted()
     {
         var run = new RunId(7, 1, RunPrecedence.Shared);
-        var header = new RunHeader(run, Terms: default, Fingerprint: 9, new(255), Step: 3) { Experiment = 5, Rank = 2 };
+        var header = new RunHeader(run, Terms: default, Fingerprint: 9, AnnouncedMethod.Sparse, Step: 3) { Experiment = 5, Rank = 2 };
         byte[] bytes = new byte[byte.MaxValue];
         var writer = new WireWriter(bytes);
         header.WriteForWorker(ref writer);

@@ -2,11 +2,12 @@ using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Tests.Shared;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Methods;
 
 /// <summary>The method that <c>auto</c> means, and the model that a joining worker starts from.</summary>
-public class MethodChoiceTests
+public class AutoMethodTests
 {
     [Theory]
     [InlineData("127.0.0.1", "localhost", "", false)]
@@ -19,7 +20,6 @@ public class MethodChoiceTests
     [InlineData("127.0.0.1", "127.0.0.1", "max_upload: 100", true)]
     [InlineData("127.0.0.1", "127.0.0.1", "discovery: {gossip: 3}", true)]
     [InlineData("pc1", "pc2", "discovery: {gossip: 65}", false)]
-    [InlineData("pc1", "pc2", "topology: hosts", false)]
     [InlineData("pc1", "pc2", "transport: shared_memory", false)]
     public void Auto_means_sparse_gossip_unless_the_settings_rule_it_out_or_name_one_machine(
         string first, string second, string setting, bool isSparse)
@@ -27,8 +27,8 @@ public class MethodChoiceTests
         var options = DpwaOptions.Parse(
             $"workers: [{{name: w1, port: 1, host: {first}}}, {{name: w2, port: 2, host: {second}}}]\n{setting}");
 
-        Assert.Equal(isSparse, MethodChoice.PrefersSparse(options, modelBytes: 49_999_999));
-        Assert.Equal(MethodChoice.MayUseSparse(options), MethodChoice.PrefersSparse(options, modelBytes: 50_000_000));
+        Assert.Equal(isSparse ? "sparse" : "ad-psgd", GossipMethods.Resolve(options, modelBytes: 49_999_999));
+        Assert.Equal(GossipMethods.MayUseSparse(options) ? "sparse" : "ad-psgd", GossipMethods.Resolve(options, modelBytes: 50_000_000));
     }
 
     [Theory]
@@ -75,11 +75,11 @@ public class MethodChoiceTests
     }
 
     [Theory]
-    [InlineData(Topology.Random, 1)]
-    [InlineData(Topology.Hosts, 0)]
-    public void If_no_swap_ends_in_time_the_only_advice_is_sparse_gossip_where_that_can_run(Topology topology, int lines)
+    [InlineData(false, 1)]
+    [InlineData(true, 0)]
+    public void If_no_swap_ends_in_time_the_only_advice_is_sparse_gossip_where_that_can_run(bool hasRule, int lines)
     {
-        var options = new DpwaOptions { Method = "ad-psgd", Topology = topology };
+        var options = new DpwaOptions { Method = "ad-psgd", Rule = hasRule ? new RandomRule() : null };
         using var run = new NoisyQuadratic(2) { Options = options, Network = NoisyQuadratic.Links(400) };
         run.Train(1200);
 
@@ -103,48 +103,67 @@ public class MethodChoiceTests
         Assert.All(run.Workers, worker => Assert.Equal(lines, worker.Logs.Of(nameof(LogMessages.SwapsAreSlow)).Length));
     }
 
-    [Theory]
-    [InlineData(0, "sparse")]
-    [InlineData(1, "ad-psgd")]
-    public void Of_workers_that_start_together_the_lowest_rank_chooses(int limited, string method)
+    [Fact]
+    public void Workers_whose_settings_mean_different_methods_keep_them_and_name_both()
     {
-        using var run = new NoisyQuadratic(3) { Options = new() };
-        run.Connect(run[limited], run.Options with { MaxUpload = 1000 });
-        run.Train(5, only: [2, 1, 0]);
+        using var run = new NoisyQuadratic(2) { Options = new() };
+        run.Connect(run[0], run.Options with { MaxUpload = 1000 });
+        run.Train(50);
 
-        AssertMethod(method, run);
+        Assert.Equal(["sparse", "ad-psgd"], run.Workers.Select(worker => worker.Decisions.Method));
+        Assert.Contains("uses the method ad-psgd, but this worker uses sparse", string.Concat(run[0].Logs.Lines), StringComparison.Ordinal);
+        Assert.Contains("uses the method sparse, but this worker uses ad-psgd", string.Concat(run[1].Logs.Lines), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void A_replacement_without_the_method_of_the_run_is_told_what_to_pass()
+    {
+        using var fleet = new RelayedFleet(2, method: "ad-psgd");
+        PollingWorker trainer = fleet.Start(1);
+        fleet.RunUntil(() => trainer.StepsTaken > 100);
+
+        PollingWorker refused = fleet.Start(0, options => options with { Method = "auto", MaxUpload = 1000 });
+        fleet.RunUntil(() => refused.Error is not null);
+        Assert.Matches("uses the method ad-psgd, but this worker uses sparse.*pass '--method ad-psgd'", refused.Error);
+        Assert.Equal(0, refused.StepsTaken);
+
+        fleet.Cluster.Kill(refused.Rank);
+        PollingWorker replacement = fleet.Start(0);
+        fleet.RunUntil(() => replacement.StepsTaken > 0);
+        Assert.True(replacement.FirstWeights![1] > 50);
+        Assert.Null(trainer.Error);
+    }
+
+    [Fact]
+    public void A_kept_run_continues_with_the_method_of_the_settings()
+    {
+        using var fleet = new RelayedFleet(2, method: "ad-psgd");
+        fleet.StartAll();
+        fleet.RunUntil(() => fleet.Saved.ContainedSteps > 200);
+        fleet.LoseAll();
+
+        PollingWorker[] next = fleet.StartAll(options => options with { Method = "auto", MaxUpload = 1000 });
+        fleet.RunUntil(() => next.All(worker => worker.HasEnded));
+
+        Assert.All(next, worker => Assert.Equal(("sparse", null), (worker.Dpwa.Status.Decisions.Method, worker.Error)));
+        Assert.All(next, worker => Assert.True(worker.FirstWeights![1] > 25));
     }
 
     [Theory]
-    [InlineData(1000.0, null, "sparse")]
-    [InlineData(null, 1000.0, "ad-psgd")]
-    public void A_joiner_takes_the_method_of_the_run_even_with_a_lower_rank(double? limitOfRun, double? limitOfJoiner, string method)
-    {
-        using var run = new NoisyQuadratic(2) { Options = new() { MaxUpload = limitOfRun } };
-        run.Train(100, only: [1]);
-        run.Connect(run[0], run.Options with { MaxUpload = limitOfJoiner });
-        run.Train(20);
-
-        AssertMethod(method, run);
-        Assert.InRange(run[0].Loss / run[1].Loss, 0.9, 1.1);
-    }
-
-    [Theory]
-    [InlineData("auto", "sparse")]
-    [InlineData("ad-psgd", "ad-psgd")]
-    public void A_resume_keeps_the_method_unless_a_worker_names_another(string named, string method)
+    [InlineData("sparse", null, "ad-psgd")]
+    [InlineData("ad-psgd", 1000.0, "sparse")]
+    public void A_resume_has_the_method_of_the_settings_and_not_that_of_the_checkpoint(string saved, double? maxUpload, string method)
     {
         using var folder = new TemporaryFolder();
         string checkpoint = Path.Combine(folder.Location, "checkpoint");
-        using (var first = new NoisyQuadratic(2))
+        using (var first = new NoisyQuadratic(2) { Options = new() { Method = saved } })
         {
             first.Train(20);
             DpwaCheckpoint.Save(checkpoint, first[0].Dpwa);
         }
 
-        using var run = new NoisyQuadratic(2) { Options = new() };
-        run.Connect(run[0]);
-        run.Connect(run[1], run.Options with { Method = named });
+        using var run = new NoisyQuadratic(2) { Options = new() { MaxUpload = maxUpload } };
+        Array.ForEach(run.Workers, worker => run.Connect(worker));
         Array.ForEach(run.Workers, worker => DpwaCheckpoint.Load(checkpoint, worker.Dpwa));
         run.Train(5);
 
