@@ -1,4 +1,5 @@
 using Dpwa.Hosting;
+using Dpwa.Methods.OneWay;
 using Dpwa.Training;
 
 namespace Dpwa.Cli.Estimate;
@@ -22,7 +23,7 @@ internal static class PayOff
     [
         (1, new("up to 1", "Yes. --method ad-psgd may learn a little more.")),
         (FastEnough, new("up to 130", "Yes.")),
-        (1000, new("up to 1,000", "Barely. At T = 500, most of the gain from further workers is lost.")),
+        (LinkAdvice.MaxTransferTime, new("up to 1,000", "Barely. At T = 500, most of the gain from further workers is lost.")),
         (double.PositiveInfinity, new("above 1,000", "No. There is little gain, and none from T = 2,000. Use LoRA.")),
     ];
 

@@ -1,10 +1,11 @@
+using Dpwa.Methods.OneWay;
 using Dpwa.Transport.Streams;
 
 namespace Dpwa.Hosting;
 
 /// <summary>The prediction for one worker on one link.</summary>
 /// <param name="Megabits">The upload of the link, in Mbit/s.</param>
-/// <param name="TransferTime">T, the steps that it takes to upload the weights once.</param>
+/// <param name="TransferTime">T; see <see cref="LinkAdvice.TransferTime"/>.</param>
 /// <param name="BytesPerSecond">The worker's upload; null if it is unknown.</param>
 /// <param name="BytesOfRun">Its upload in all of its steps; null if that is unknown.</param>
 internal sealed record LinkTraffic(double Megabits, double TransferTime, double? BytesPerSecond, double? BytesOfRun)
@@ -54,7 +55,7 @@ internal sealed class RunEstimate(TrialReport trial)
     public LinkTraffic On(double megabits)
     {
         double linkRate = megabits * BytesPerMegabit;
-        double transferTime = sizeof(float) * trial.Weights / (linkRate * StepSeconds);
+        double transferTime = LinkAdvice.TransferTime(trial.Weights, bytesPerStep: linkRate * StepSeconds);
         double usableRate = IsSparse ? SendingRate.UsualUtilization * linkRate : linkRate;
         double? rate = trial.BytesPerStep is { } wanted ? Math.Min(wanted / StepSeconds, usableRate) : null;
         return new LinkTraffic(megabits, transferTime, rate, rate * Seconds);

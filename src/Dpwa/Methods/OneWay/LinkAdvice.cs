@@ -9,13 +9,13 @@ using Microsoft.Extensions.Logging;
 namespace Dpwa.Methods.OneWay;
 
 /// <summary>Says once if the packets of sparse gossip show that the network could carry whole models, or why it is too slow.</summary>
-internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, WorkerPolicies policies)
+internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, WorkerPolicies policies, long weights)
 {
+    /// <summary>Beyond this <see cref="TransferTime"/>, other workers add little; see will-it-pay-off.md.</summary>
+    public const double MaxTransferTime = 1000;
+
     /// <summary>The number of consecutive steps in which the link must look fast. A program's first steps are unusually long.</summary>
     private const int MinSteps = 30;
-
-    /// <summary>From this transfer time on, in steps, other workers add little; see will-it-pay-off.md.</summary>
-    private const double SlowTransferSteps = 1000;
 
     /// <summary>From this round trip on, in steps, updates are so late that other workers add little.</summary>
     private const double LongRoundTripSteps = 20;
@@ -29,6 +29,10 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
     private TimeSpan? _slowSince;
     private int _fastSteps;
     private bool _hasAdvised;
+
+    /// <summary>Returns T, the steps that it takes to upload the trainable weights once as float32.</summary>
+    /// <remarks>The packets of sparse gossip have the same size for any type of weights, so bfloat16 makes a link no faster.</remarks>
+    public static double TransferTime(long weights, double bytesPerStep) => sizeof(float) * weights / bytesPerStep;
 
     /// <summary>Looks at the links after a step. Only the training thread calls it.</summary>
     public void Stepped(ILinkSpeeds links)
@@ -45,16 +49,16 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
         // While a peer is away, the rate of its stream says nothing about the link.
         double bytesPerStep = bytesPerSecond * policies.StepTime.TotalSeconds;
         bool isKnown = bytesPerStep > 0 && !heartbeats.View.AnyIs(MemberStatus.Suspect);
-        double transferSteps = isKnown ? context.PayloadBytes / bytesPerStep : 0;
+        double transferTime = isKnown ? TransferTime(weights, bytesPerStep) : 0;
         TimeSpan roundTrip = links.RoundTrip;
         double roundTripSteps = isKnown && roundTrip >= MinLongRoundTrip ? roundTrip / policies.StepTime : 0;
         bool isFar = roundTripSteps >= LongRoundTripSteps;
-        _slowSince = isFar || transferSteps >= SlowTransferSteps ? _slowSince ?? context.Now : null;
+        _slowSince = isFar || transferTime > MaxTransferTime ? _slowSince ?? context.Now : null;
         if (_slowSince is not { } since || context.Now - since < MinSlowTime)
             return;
 
         policies.HasSlowLink = true;
-        double roundedSteps = 100 * Math.Round(transferSteps / 100);
+        double roundedSteps = 100 * Math.Round(transferTime / 100);
         bool isAtUploadLimit = 2 * bytesPerSecond >= context.Options.MaxUploadBytesPerSecond;
         if (isFar)
             context.Log.PeersAreFarAway(roundTrip.TotalMilliseconds, roundTripSteps);

@@ -46,7 +46,7 @@ internal static class OneWayWiring
         {
             Name = method.Name,
             Join = new MethodJoin(download.CopyAsync, peer => method.RequiresCommonModel && copies.CatchesUpWith(peer)),
-            Advice = sharesAnchor ? new LinkAdvice(context, parts.Heartbeats, policies) : null,
+            Advice = sharesAnchor ? new LinkAdvice(context, parts.Heartbeats, policies, replica.Layout.ElementsOf(TensorRole.Parameter)) : null,
         };
     }
 }
