@@ -1,5 +1,5 @@
 using Dpwa.Cli.Output;
-using Dpwa.Reconciliation;
+using Dpwa.Policies;
 
 namespace Dpwa.Cli.Watch;
 
@@ -61,7 +61,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     public string? Advice => Kind switch
     {
         DecisionKind.Rejection => "Check its data and its learning rate.",
-        DecisionKind.StateTransfer when DiscardedSteps >= Reconciler.FewSteps => "If that happens often, check its connection.",
+        DecisionKind.StateTransfer when DiscardedSteps >= DecisionLog.NotableSteps => "If that happens often, check its connection.",
         DecisionKind.MissedMessages =>
             "Such a worker adds little to the model. Set 'max_upload' in dpwa.yaml to slow down the other workers' updates.",
         _ => null,
@@ -80,7 +80,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
             yield return new Decision(DecisionKind.Rejection, peer);
 
         // In most healthy runs, a worker starts a moment after the first one and copies its model. That is not worth reporting.
-        if (made.StateTransferSource is { } source && (made.DiscardedSteps >= Reconciler.FewSteps || HasJoinedLate(worker, view)))
+        if (made.StateTransferSource is { } source && (made.DiscardedSteps >= DecisionLog.NotableSteps || HasJoinedLate(worker, view)))
         {
             yield return new Decision(DecisionKind.StateTransfer, source)
             {

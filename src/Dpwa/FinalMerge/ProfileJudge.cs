@@ -33,7 +33,7 @@ internal sealed class ProfileJudge(
         ModelProfile theirs = peer.Profile!;
         WorkerLog log = context.Log;
         RangeSet? keptGaps = saver.KeptGaps;
-        peer.SendsResidual = ShareAnchor(saver, theirs) && !NeedsWeights(Without(keptGaps, own.Ledger), theirs.Ledger);
+        peer.SendsResidual = ShareAnchor(saver, theirs) && !Reconciler.NeedsWeightsOf(Without(keptGaps, own.Ledger), theirs.Ledger);
         ModelHistory ownHistory = own.History with { HasHarmlessGaps = peer.SendsResidual && keptGaps is not null };
         ExchangeAction action = Reconciler.Decide(ownHistory, theirs.History with { HasHarmlessGaps = peer.SendsResidual }, Situation);
         OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info) with { Majority = Votes(theirs) - Votes(own) };
@@ -98,23 +98,5 @@ internal sealed class ProfileJudge(
         if (gaps is not null)
             copy.Gaps.ExceptWith(gaps);
         return copy;
-    }
-
-    /// <summary>Returns true if a peer's anchor has steps that the final model needs, so that its residual is not enough.</summary>
-    private static bool NeedsWeights(Ledger own, Ledger peer)
-    {
-        var withResidual = new Ledger();
-        withResidual.CopyFrom(own);
-        withResidual.AddUnsentOf(peer);
-        if (withResidual.IsFull)
-            return false;
-        var withWeights = new Ledger();
-        withWeights.CopyFrom(own);
-        withWeights.Join(peer);
-
-        // A preempted run has no time for whole models, and reads its gaps again when it is resumed.
-        bool isLastChance = withWeights.IsAllRead || own.Plan.Terms.Data == DataKind.Own;
-        bool closesGaps = withWeights.IsFull || withWeights.Samples > withResidual.Samples + own.Tolerance;
-        return isLastChance && closesGaps;
     }
 }

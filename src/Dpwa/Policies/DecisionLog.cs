@@ -17,6 +17,9 @@ namespace Dpwa.Policies;
 /// </remarks>
 internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep, WorkerPolicies policies)
 {
+    /// <summary>The user is not warned if fewer steps than this are discarded or repeated.</summary>
+    public const int NotableSteps = 10;
+
     private readonly Lock _lock = new();
     private Toggle _nonIid;
     private Toggle _waits;
@@ -138,9 +141,9 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
         string peer = context.NameOf(theirs.Sender);
         lock (_lock)
             _lastTransfer = (peer, currentStep(), discarded.Steps);
-        if (discarded.Steps >= Reconciler.FewSteps)
+        if (discarded.Steps >= NotableSteps)
             Log.StepsDiscarded(context.Name, peer, discarded.Steps, discarded.Fate);
-        else if (own.Clock >= Reconciler.FewSteps)
+        else if (own.Clock >= NotableSteps)
             Log.WeightsWereStale(context.Name, peer, ModelProgress.Of(theirs).LeadOver(ModelProgress.Of(own)));
         else if (IsRejoining)
             Log.Rejoined(peer, theirs.ContainedSteps);

@@ -43,6 +43,34 @@ internal static partial class Reconciler
         return lead > Math.Max(lagAtStart, Math.Min(WorkersIn(at) * NormalLag, shareOfPlan));
     }
 
+    /// <summary>Returns true if another model has about the steps and samples of a copy, so that it may supply parts of it.</summary>
+    public static bool MaySupplyPartOf(Ledger copy, Ledger helper, in Situation at)
+    {
+        bool isBehind = IsFarAhead(ModelProgress.Of(copy), ModelProgress.Of(helper), at);
+        return !isBehind && !IsStale(helper, copy, at) && !LacksClearlyMore(helper.MissingSamples, copy.MissingSamples, copy);
+    }
+
+    /// <summary>Returns true if one model lacks more samples than another, beyond the tolerance of a ledger; otherwise, false.</summary>
+    public static bool LacksClearlyMore(long missing, long missingInOther, Ledger ledger) => missing - missingInOther > ledger.Tolerance;
+
+    /// <summary>Returns true if a peer's anchor has samples that the final model needs, so that its residual is not enough.</summary>
+    public static bool NeedsWeightsOf(Ledger own, Ledger peer)
+    {
+        var withResidual = new Ledger();
+        withResidual.CopyFrom(own);
+        withResidual.AddUnsentOf(peer);
+        if (withResidual.IsFull)
+            return false;
+        var withWeights = new Ledger();
+        withWeights.CopyFrom(own);
+        withWeights.Join(peer);
+
+        // A preempted run has no time for whole models, and reads its gaps again when it is resumed.
+        bool isLastChance = withWeights.IsAllRead || own.Plan.Terms.Data == DataKind.Own;
+        bool closesGaps = withWeights.IsFull || withWeights.Samples > withResidual.Samples + own.Tolerance;
+        return isLastChance && closesGaps;
+    }
+
     /// <summary>Returns true if a model has overtaken the copy that was to replace it, by more than a tie; otherwise, false.</summary>
     public static bool HasOvertaken(Ledger own, Ledger copy) =>
         ModelProgress.Of(own).IsAheadBy(ModelProgress.Of(copy), margin: 2 * TieShare * copy.StepsUnknownTo(own));

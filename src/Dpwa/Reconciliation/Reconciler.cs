@@ -9,7 +9,7 @@ namespace Dpwa.Reconciliation;
 /// </remarks>
 internal static partial class Reconciler
 {
-    /// <summary>A number of steps that is not worth a copy or a message. At the start, each worker may be this far ahead.</summary>
+    /// <summary>A number of steps that is not worth a copy. At the start, each worker may be this far ahead.</summary>
     public const int FewSteps = 10;
 
     /// <summary>The steps of each worker that a model may normally lack.</summary>

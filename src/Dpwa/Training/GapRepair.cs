@@ -1,6 +1,7 @@
 using Dpwa.Execution;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
+using Dpwa.Policies;
 using Dpwa.Progress;
 using Dpwa.Reconciliation;
 using Dpwa.Replication;
@@ -16,6 +17,8 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
 {
     /// <summary>The requests after which a sample is abandoned. Its update may be one that the outlier filter always rejects.</summary>
     private const int MaxRequests = 3;
+
+    private const int ExchangesPerReview = 10;
 
     /// <summary>The gaps that were not being repeated at the last review.</summary>
     private readonly RangeSet _overdue = new();
@@ -36,7 +39,7 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
     /// <param name="ledger">A copy of the live ledger, which gets the same changes.</param>
     public void Review(Ledger ledger)
     {
-        bool isDue = history.Step >= _reviewedStep + Reconciler.FewSteps * context.Options.ExchangeEvery
+        bool isDue = history.Step >= _reviewedStep + ExchangesPerReview * context.Options.ExchangeEvery
             && context.Now >= _reviewedAt + context.Options.Timeout;
 
         // At the end, waiting for late packets would cost more steps than repeating them.
@@ -80,7 +83,7 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
             _requestedAsSaver += _overdue.Length;
             Request(ledger);
         }
-        else if (missing - peer.Missing > ledger.Tolerance)
+        else if (Reconciler.LacksClearlyMore(missing, peer.Missing, ledger))
         {
             // That peer has withdrawn the requests that this worker made while it was cut off, so they do not count.
             Array.ForEach(_requested, static samples => samples.Clear());
@@ -102,7 +105,7 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
         // The request of a worker that is cut off is usually withdrawn when it returns.
         double steps = _overdue.Length / ledger.SamplesPerStep;
         bool hearsPeers = BestPeer(ledger).Missing < long.MaxValue;
-        if (steps > Reconciler.FewSteps && hearsPeers)
+        if (steps > DecisionLog.NotableSteps && hearsPeers)
             context.Log.Sometimes("repeats")?.RepeatsLostSteps(steps);
         _overdue.Clear();
     }

@@ -1,6 +1,7 @@
 using Dpwa.Execution;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
+using Dpwa.Policies;
 using Dpwa.Progress;
 using Dpwa.Reconciliation;
 using static System.FormattableString;
@@ -50,7 +51,7 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
     /// <summary>The side with less work gives that up, so the steps that the peer has taken meanwhile are an upper bound.</summary>
     private string CostOf(long steps)
     {
-        if (steps < Reconciler.FewSteps)
+        if (steps < DecisionLog.NotableSteps)
             return "It has hardly trained meanwhile.";
         string fate = DiscardedSteps.FateIn(hasPlan: heartbeats.Header.Terms.Data != DataKind.None);
         return Invariant($"Up to {steps:N0} steps that were taken apart are {fate}.");

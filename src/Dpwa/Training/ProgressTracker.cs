@@ -1,7 +1,6 @@
 using Dpwa.Execution;
 using Dpwa.Membership;
 using Dpwa.Progress;
-using Dpwa.Reconciliation;
 using Dpwa.Replication;
 
 namespace Dpwa.Training;
@@ -22,6 +21,9 @@ internal sealed class ProgressTracker(
 
     /// <summary>A run of unknown length scales its learning rate like one with this many steps per worker.</summary>
     private const double AssumedSteps = 10_000;
+
+    /// <summary>If the run takes more global steps during one step of this worker, the worker has paused.</summary>
+    private const int MaxStepsWithoutPause = 10;
 
     private readonly Ledger _ledger = plan.Ledger;
     private readonly RemainingTime _remaining = new();
@@ -54,7 +56,7 @@ internal sealed class ProgressTracker(
     public RunMetrics Metrics { get; private set; }
 
     /// <summary>Whether the run has advanced by more than a few global steps since this worker began its last one.</summary>
-    public bool HasPaused => Metrics.Step > _beforeLastStep.Step + Reconciler.FewSteps;
+    public bool HasPaused => Metrics.Step > _beforeLastStep.Step + MaxStepsWithoutPause;
 
     /// <summary>The mean loss of the last steps of all workers; null if it is not known, or if the program has a reward.</summary>
     public double? RecentLoss => double.IsFinite(_recentLoss) && plan.Request is not { HasReward: true } ? _recentLoss : null;

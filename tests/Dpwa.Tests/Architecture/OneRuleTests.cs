@@ -9,11 +9,23 @@ public partial class OneRuleTests
     private const string Measure = @"\.(ContainedSteps|KnownSteps|Amount|Coverage|Progress)\b(?![.(])";
     private const string Operand = @"[^;{}&|?]*";
     private const string TwoMeasures = Measure + Operand + @"\s(<|>|<=|>=|-)\s" + Operand + Measure;
+    private const string TwoCountsOfSamples = @"\.(?<count>Samples|SamplesRead|MissingSamples)\s+[<>]=?\s+[\w.]+\.\k<count>\b";
     private const string Sorting = @"\.(MaxBy|MinBy|OrderBy|ThenBy)\w*\([^;]*\.(ContainedSteps|KnownSteps|Amount|Coverage)\b";
-    private const string Margin = @"\.(StepsUnknownTo|LeadOver|IsAheadBy)\(";
+    private const string Margin = @"\.(StepsUnknownTo|LeadOver|IsAheadBy)\(|\.Tolerance\b|\bReconciler\.FewSteps\b";
 
-    /// <summary>These places only report a lead, to the log and to the rule.</summary>
-    private static readonly string[] Reports = ["DecisionLog.cs: .LeadOver(", "DownloadSource.cs: .LeadOver("];
+    private static readonly string[] Allowed =
+    [
+        // These only report a lead, to the log and to the rule.
+        "DecisionLog.cs: .LeadOver(",
+        "DownloadSource.cs: .LeadOver(",
+
+        // These judge the gaps of one model.
+        .. Enumerable.Repeat("GapRepair.cs: .Tolerance", 2),
+        .. Enumerable.Repeat("OwnContribution.cs: .Tolerance", 2),
+
+        // A worker holds its first updates back for as long as a peer that lacks them would not copy its model.
+        .. Enumerable.Repeat("PeerPresence.cs: Reconciler.FewSteps", 3),
+    ];
 
     [Fact]
     public void No_other_folder_compares_the_progress_of_two_models()
@@ -25,7 +37,7 @@ public partial class OneRuleTests
             where !exempt.Any(path => file.StartsWith(path, StringComparison.Ordinal))
             from match in Comparison().Matches(File.ReadAllText(file))
             select $"{Path.GetFileName(file)}: {match.Value}";
-        Assert.Equal(Reports, comparisons.Order(StringComparer.Ordinal));
+        Assert.Equal(Allowed, comparisons.Order(StringComparer.Ordinal));
     }
 
     [Theory]
@@ -35,9 +47,13 @@ public partial class OneRuleTests
     [InlineData("long gap = peer.StepsUnknownTo(own);")]
     [InlineData("return offered.Progress.LeadOver(held.Progress) <= 128;")]
     [InlineData("var best = peers.MaxBy(peer => peer.Model.ContainedSteps);")]
+    [InlineData("bool closesGaps = withWeights.Samples > withResidual.Samples;")]
+    [InlineData("return ledger.MissingSamples >= _copy.Ledger.MissingSamples;")]
+    [InlineData("if (missing - peer.Missing > ledger.Tolerance)")]
+    [InlineData("if (discarded >= Reconciler.FewSteps)")]
     public void A_comparison_is_recognized(string code) => Assert.Matches(Comparison(), code);
 
     /// <summary>Other code may ask which model is ahead, but may have neither its own order nor its own margin.</summary>
-    [GeneratedRegex($"{TwoMeasures}|{Sorting}|{Margin}")]
+    [GeneratedRegex($"{TwoMeasures}|{TwoCountsOfSamples}|{Sorting}|{Margin}")]
     private static partial Regex Comparison();
 }

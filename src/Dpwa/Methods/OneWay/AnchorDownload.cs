@@ -238,9 +238,7 @@ internal sealed class AnchorDownload(
                 return false;
             if (context.Peers.IsRelay(helper.Sender) && !Reconciler.KeepsStep(ledger, _ledger, at))
                 return false;
-            bool hasMoreGaps = ledger.MissingSamples > _ledger.MissingSamples + _ledger.Tolerance;
-            bool isBehind = Reconciler.IsFarAhead(ModelProgress.Of(_ledger), ModelProgress.Of(ledger), at);
-            return !hasMoreGaps && !isBehind && !Reconciler.IsStale(ledger, _ledger, at);
+            return Reconciler.MaySupplyPartOf(_ledger, helper: ledger, at);
         }
     }
 

@@ -3,7 +3,6 @@ using Dpwa.FinalMerge;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Policies;
-using Dpwa.Reconciliation;
 using Dpwa.Replication;
 using Dpwa.Transport;
 using Dpwa.Transport.Wire;
@@ -20,6 +19,9 @@ internal sealed class OneWayHost(
     MethodRunner runner, BlockStaging staging, AnchorDownload download, AnchorReplacement replacement, CopyDecision copies,
     PeerPresence presence, OneWayStreams streams, OneWayEnd end) : IMethod
 {
+    /// <summary>Even on a fast link, an update stays in the residual for about this many exchanges.</summary>
+    private const int MinUnsentExchanges = 10;
+
     private StepKind _step;
 
     /// <summary>The kind of the step that has begun and not ended yet.</summary>
@@ -53,7 +55,7 @@ internal sealed class OneWayHost(
     {
         get
         {
-            double onFastLink = Math.Max(Reconciler.FewSteps, runner.StepsPerVisit) * context.Options.ExchangeEvery;
+            double onFastLink = Math.Max(MinUnsentExchanges, runner.StepsPerVisit) * context.Options.ExchangeEvery;
             return (int)Math.Max(onFastLink, copies.UsualStepsPerCopy / 6);
         }
     }
