@@ -81,10 +81,7 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
         RecipeScaling scaling = loop.Scaling;
         int workers = scaling.WorldSize;
 
-        bool hasPlan = plan.Ledger.Plan.Exists;
-        double split = hasPlan ? plan.Split : workers;
-        ScalingRule rule = scaling.RuleForAll(split);
-        bool isScaled = scaling.FinalFactor is not null;
+        ScalingRule rule = scaling.RuleForAll(plan.Split);
         (int accumulation, int recipeAccumulation) = plan.Request?.Accumulation ?? default;
 
         // A ledger measures the workers' own data in fractions of each data set, so only its tally has samples.
@@ -106,9 +103,9 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
             RecipeAccumulation = recipeAccumulation,
             RecipeStepsPerStep = rule.RecipeSteps,
             Optimizer = rule.Kind,
-            LrFactor = isScaled ? scaling.PlannedFactor(split) : 1,
+            LrFactor = scaling.PlannedFactor(plan.Split),
             MaxLrFactor = rule.FollowsSlope ? rule.MaxFactor() : null,
-            CautiousLrFactor = isScaled ? rule.FactorForCautiousRate() : null,
+            CautiousLrFactor = scaling.FinalFactor is null ? null : rule.FactorForCautiousRate(),
         };
     }
 }

@@ -66,8 +66,8 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaHistory history, Da
     /// <summary>The number of steps, by any workers, that count as one global step.</summary>
     public double WorkersPerStep => Request!.WorkersPerStep ?? Ledger.Plan.WorldSize;
 
-    /// <summary>The number of steps, by any workers, that make one step of the recipe.</summary>
-    public double Split => IsRecipeForOneProcess ? 1 : WorkersPerStep;
+    /// <summary>The number of steps, by any workers, that make one step of the recipe; null without a plan.</summary>
+    public double? Split => Ledger.Plan.Exists ? SplitOfPlan : null;
 
     /// <summary>The number of steps for which the recipe was written.</summary>
     public double RecipeSteps
@@ -80,13 +80,13 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaHistory history, Da
                 return Request.Length;
             if (Request.Data == DataKind.Own)
                 return Steps;
-            double stepsPerEpoch = Math.Ceiling(Ledger.Plan.Total / Request.Length / Split / Ledger.Plan.Batch);
+            double stepsPerEpoch = Math.Ceiling(Ledger.Plan.Total / Request.Length / SplitOfPlan / Ledger.Plan.Batch);
             return Math.Ceiling(Request.Length * stepsPerEpoch);
         }
     }
 
-    private bool IsRecipeForOneProcess =>
-        Request is { WorkersPerStep: null, Unit: LengthUnit.Epochs, Data: not DataKind.Own };
+    /// <summary>A recipe that counts epochs of common data was written for one process, unless it says otherwise.</summary>
+    private double SplitOfPlan => Request is { WorkersPerStep: null, Unit: LengthUnit.Epochs, Data: not DataKind.Own } ? 1 : WorkersPerStep;
 
     /// <summary>Returns the number of global steps in which the workers read this many samples.</summary>
     public double StepsFor(long samples) => samples / WorkersPerStep / Ledger.Plan.Batch;

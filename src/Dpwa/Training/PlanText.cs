@@ -1,4 +1,5 @@
 using Dpwa.Execution;
+using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Microsoft.Extensions.Logging;
@@ -6,8 +7,8 @@ using static System.FormattableString;
 
 namespace Dpwa.Training;
 
-/// <summary>Tells the user how long the run is and how Dpwa adapts the recipe: at the first step, and in the summary.</summary>
-internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScaling scaling)
+/// <summary>Tells the user how long the run is and how Dpwa adapts the recipe: at the start, on a change, and at the end.</summary>
+internal sealed class PlanText(WorkerContext context, Heartbeats heartbeats, LoopPlan plan, RecipeScaling scaling)
 {
     /// <summary>With fewer steps per worker, a higher learning rate no longer makes up for the missing ones.</summary>
     public const int FewSteps = 200;
@@ -15,44 +16,67 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
     /// <summary>A worker that arrives after this progress no longer makes the recipe short.</summary>
     private const double MaxProgressToWarn = 0.5;
 
+    // Workers arrive one by one, so their number is reported only after it has lasted for this share of the run, or for this time.
+    private const double ProgressUntilSettled = 0.15;
+    private static readonly TimeSpan TimeUntilSettled = TimeSpan.FromSeconds(30);
+
+    private ScalingRule _rule;
+
+    /// <summary>When the current rule will have lasted; null if it has.</summary>
+    private (TimeSpan Time, double Progress)? _settlesAt;
+    private string? _loggedFactor;
     private bool _hasWarned;
-
-    private bool HasOwnData => plan.Request!.Data == DataKind.Own;
-
-    private bool HasPlan => plan.Request is not null;
 
     /// <summary>With a token, the world size is only an upper limit.</summary>
     private bool HasToken => context.Options.HasToken;
 
-    private double Split => HasPlan ? plan.Split : scaling.WorldSize;
+    private double? GivenFactor => context.Options.LearningRateFactor;
 
     /// <summary>Logs the first two lines of a run: its length, as far as it is known, and what becomes of its recipe.</summary>
     /// <param name="method">The name of the averaging method.</param>
     public void LogPlan(string method)
     {
-        if (HasPlan)
+        if (plan.Request is not null)
             plan.ReadLedger();
         LogLength();
         context.Log.Plan(LogLevel.Information, $"Method {method}{DescribeChanges()}");
         if (scaling.FinalFactor is not null)
-            scaling.LogDetails(Split);
+            LogDetailsOfFactor();
+    }
+
+    /// <summary>Logs the factor if it has changed because workers are absent or have come back. Call it in each step.</summary>
+    public void LogChangeOfFactor(double progress, double? split)
+    {
+        if (scaling.Rule != _rule)
+            _settlesAt = (context.Now + TimeUntilSettled, progress + ProgressUntilSettled);
+        _rule = scaling.Rule;
+        bool hasSettled = _settlesAt is { } due && (context.Now >= due.Time || progress >= due.Progress);
+        if (!hasSettled || progress >= RecipeScaling.NearlyDone)
+            return;
+
+        _settlesAt = null;
+        string before = _loggedFactor ?? scaling.RuleForAll(split).Describe();
+        _loggedFactor = _rule.Describe();
+        if (_loggedFactor != before && GivenFactor is null && heartbeats.View.IsMain)
+            context.Log.FactorChanged(_loggedFactor, _rule.Workers, scaling.WorldSize);
     }
 
     /// <summary>Warns once if the recipe is short for the workers that train. They arrive one by one, so call it in each step.</summary>
     public void WarnIfShort(double progress)
     {
-        if (_hasWarned || progress > MaxProgressToWarn || HasOwnData || scaling.SettledRule is not { } rule)
+        bool mayAwaitWorkers = _settlesAt is not null && _rule.Workers != scaling.WorldSize;
+        if (_hasWarned || progress > MaxProgressToWarn || plan.Request!.HasOwnData || mayAwaitWorkers)
             return;
-        double stepsPerWorker = plan.StepsPerWorker(rule.Workers);
-        bool losesHalfOfSteps = rule.RecipeSteps >= 2;
+        double stepsPerWorker = plan.StepsPerWorker(_rule.Workers);
+        bool losesHalfOfSteps = _rule.RecipeSteps >= 2;
         if (!losesHalfOfSteps || stepsPerWorker is 0 or >= FewSteps)
             return;
 
         _hasWarned = true;
-        string consequence = rule.FollowsSlope
+        string consequence = _rule.FollowsSlope
             ? "the model may be worse than from one process. If it is, use fewer workers."
             : "expect a worse model than from one process. Train longer, or use fewer workers.";
-        context.Log.RecipeIsShort(rule.Workers, stepsPerWorker, plan.RecipeSteps, consequence);
+        context.Log.RecipeIsShort(_rule.Workers, stepsPerWorker, plan.RecipeSteps, consequence);
     }
 
     /// <summary>Returns what has become of the recipe, for the summary; null if Dpwa has not changed it.</summary>
@@ -82,6 +106,19 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
         return scaling.WeightsSites ? $"{last} in {context.Name}, for the size of its data set" : last;
     }
 
+    private void LogDetailsOfFactor()
+    {
+        ScalingRule rule = scaling.RuleForAll(plan.Split);
+        double factor = scaling.PlannedFactor(plan.Split);
+        string ramp = Invariant($", rising from × 1 over the first {100 * ScalingRule.Ramp:0} % of the run");
+        context.Log.FactorPlan(factor, rule.Workers, Math.Round(factor, 2) > 1 ? ramp : "");
+
+        // The short last batch of an epoch can make the split a little less than a whole number.
+        bool takesFewerSteps = rule.Workers > Math.Ceiling(rule.Split);
+        if (GivenFactor is null && takesFewerSteps && rule.FactorForCautiousRate() is { } cautious && cautious != factor)
+            context.Log.CautiousFactor(cautious);
+    }
+
     private void LogLength()
     {
         string line = $"{scaling.WorldSize} workers {DescribeWork()}.";
@@ -105,7 +142,7 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
 
         bool countsSteps = request.Unit == LengthUnit.Steps;
         string length = countsSteps ? Count(plan.RecipeSteps, "step") : Count(request.Length, "epoch");
-        if (HasOwnData)
+        if (request.Data == DataKind.Own)
             return $"train on their own data for {length}";
 
         bool isPerWorker = countsSteps && request.WorkersPerStep is null;
@@ -130,11 +167,11 @@ internal sealed class PlanText(WorkerContext context, LoopPlan plan, RecipeScali
         string bySite = scaling.WeightsSites ? ", weighted by the sizes of the data sets" : "";
         if (scaling.FinalFactor is null)
             return "unchanged";
-        if (context.Options.LearningRateFactor is { } given)
+        if (GivenFactor is { } given)
             return Invariant($"× {given:0.##} as you have set{bySite}");
 
         // With a token, the number of workers is not known yet, and so neither is the lower end of a range.
-        ScalingRule rule = scaling.RuleForAll(Split);
+        ScalingRule rule = scaling.RuleForAll(plan.Split);
         if (Math.Round(rule.MaxFactor(), 2) == 1)
             return scaling.WeightsSites ? "weighted by the sizes of the data sets" : "unchanged";
         string times = HasToken ? Invariant($"up to × {rule.MaxFactor():0.##}") : $"× {rule.Describe()}";

@@ -34,7 +34,7 @@ internal sealed class TrainingLoop
         Batches = new BatchQueue(context, history, Plan);
         Progress = new ProgressTracker(context, heartbeats, history, Plan, shard);
         Scaling = new RecipeScaling(context, heartbeats, history, shard);
-        Text = new PlanText(context, Plan, Scaling);
+        Text = new PlanText(context, heartbeats, Plan, Scaling);
     }
 
     public LoopPlan Plan { get; }
@@ -63,7 +63,7 @@ internal sealed class TrainingLoop
         _history.Peers.Clear();
         Progress = new ProgressTracker(_context, _heartbeats, _history, Plan, _shard);
         Scaling = new RecipeScaling(_context, _heartbeats, _history, _shard);
-        Text = new PlanText(_context, Plan, Scaling);
+        Text = new PlanText(_context, _heartbeats, Plan, Scaling);
         _batchesWithoutStep = 0;
         _heartbeats.Declare(request.Terms, request.OwnSamples);
 
@@ -98,12 +98,18 @@ internal sealed class TrainingLoop
     /// <summary>Returns the scale of the optimizer's settings for the next step; see <see cref="RecipeScaling.Next"/>.</summary>
     public OptimizerScale Scale(OptimizerKind kind, ScalingMode mode, Slope? slope = null)
     {
-        int workers = _heartbeats.Liveness.Trainers;
-        if (Progress.Fraction is not { } progress || !Plan.Ledger.Plan.Exists)
-            return Scaling.Next(kind, mode, slope, Progress.AssumedFraction, new Trainers(workers, Split: null, RelativeDataSize: null));
-        if (Progress.AwaitsLength)
-            progress = Progress.AssumedFraction;
-        return Scaling.Next(kind, mode, slope, progress, new Trainers(workers, Plan.Split, _heartbeats.View.RelativeDataSize));
+        bool hasPlan = Plan.Ledger.Plan.Exists;
+        double progress = hasPlan && !Progress.AwaitsLength ? Progress.Fraction!.Value : Progress.AssumedFraction;
+        double? dataSize = hasPlan ? _heartbeats.View.RelativeDataSize : null;
+        return Scale(kind, mode, slope, progress, new Trainers(_heartbeats.Liveness.Trainers, Plan.Split, dataSize));
+    }
+
+    /// <inheritdoc cref="RecipeScaling.Next"/>
+    public OptimizerScale Scale(OptimizerKind kind, ScalingMode mode, Slope? slope, double progress, Trainers trainers)
+    {
+        OptimizerScale scale = Scaling.Next(kind, mode, slope, progress, trainers);
+        Text.LogChangeOfFactor(progress, trainers.Split);
+        return scale;
     }
 
     /// <summary>Starts the <see cref="Timer"/>, at the beginning of the first step.</summary>
