@@ -131,7 +131,7 @@ public sealed class TrainingSimulation
         long[] sizes = [.. Running.Where(rank => rank == worker || _pausedUntil[rank] <= Time).Select(rank => _ownDataSizes[rank])];
         var trainers = new Trainers(sizes.Length, split, RelativeDataSize: sizes.Contains(0) ? null : ownDataSize / sizes.Average());
         ScalingMode mode = ownDataSize > 0 ? ScalingMode.Manual : ScalingMode.Full;
-        return _cluster[worker].Worker.Loop.Scale(optimizer, mode, slope, progress, trainers);
+        return _cluster[worker].Worker.Loop.ScaleAt(optimizer, mode, slope, progress, trainers);
     }
 
     /// <summary>Runs the simulation until a time. Synchronous training stops before a step that would end later.</summary>

@@ -10,9 +10,6 @@ namespace Dpwa.FinalMerge;
 internal sealed record EndRequest(
     TimeSpan? Wait, bool IsLeaving = false, bool WantsModel = false, bool IsNonIid = false, TimeSpan Step = default, double? Loss = null)
 {
-    /// <inheritdoc cref="RunSummary.HasSlowLink"/>
-    public bool HasSlowLink { get; init; }
-
     /// <summary>How long a peer may take after the training, for its last step or for a save. It may be evaluating the model.</summary>
     public static readonly TimeSpan TimeToEnd = TimeSpan.FromMinutes(10);
 }

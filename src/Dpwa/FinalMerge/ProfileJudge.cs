@@ -31,7 +31,6 @@ internal sealed class ProfileJudge(
     {
         ModelProfile own = saver.Profile!;
         ModelProfile theirs = peer.Profile!;
-        WorkerLog log = context.Log;
         RangeSet? keptGaps = saver.KeptGaps;
         peer.SendsResidual = ShareAnchor(saver, theirs) && !Reconciler.NeedsWeightsOf(Without(keptGaps, own.Ledger), theirs.Ledger);
         ModelHistory ownHistory = own.History with { HasHarmlessGaps = peer.SendsResidual && keptGaps is not null };
@@ -40,13 +39,13 @@ internal sealed class ProfileJudge(
         CommitResult result = action == ExchangeAction.KeepOwn ? default : replica.JudgeFinal(own.DistanceTo(theirs), evidence);
         if (!result.IsApplied)
         {
-            log.MergeRejects(peer.Name, DecisionLog.Times(result.TimesUsual));
+            context.Log.MergeRejects(peer.Name, DecisionLog.Times(result.TimesUsual));
             return (Contribution.Merged, Contribution.Outlier);
         }
 
         if (result.Outcome == CommitOutcome.AppliedToOutlier)
         {
-            log.MergeReplacesOutlier(context.Name, peer.Name, DecisionLog.Times(result.TimesUsual));
+            context.Log.MergeReplacesOutlier(context.Name, peer.Name, DecisionLog.Times(result.TimesUsual));
             return (Contribution.Outlier, Contribution.Merged);
         }
 
@@ -77,16 +76,15 @@ internal sealed class ProfileJudge(
     {
         ModelProfile own = saver.Profile!;
         ModelProfile theirs = peer.Profile!;
-        WorkerLog log = context.Log;
         if (action == ExchangeAction.Adopt && ShareAnchor(saver, theirs))
-            log.MergeStartsFromPeer(peer.Name);
+            context.Log.MergeStartsFromPeer(peer.Name);
         else
             decisions.Met(action, own.Info, theirs.Info, DiscardedSteps.Of(own.Ledger, theirs.Ledger) with { Fate = "left out" });
 
         if (action == ExchangeAction.Average && own.Info.Version.Loads != theirs.Info.Version.Loads)
         {
             string loadedBy = own.Info.Version.IsLoadedAfter(theirs.Info.Version) ? context.Name : peer.Name;
-            log.Once("merged load")?.MergeMixesLoaded(loadedBy);
+            context.Log.Once("merged load")?.MergeMixesLoaded(loadedBy);
         }
     }
 

@@ -117,12 +117,11 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
 
     private void Report(MergeView view)
     {
-        WorkerLog log = context.Log;
         WorkerEntry[] unheard = [.. view.Members.Gone.Where(peer => peer.Status == MemberStatus.Suspect).Union(view.WithoutRoute)];
         foreach (WorkerEntry peer in unheard)
-            log.Once("silent", peer.Name)?.WaitsForSilent(peer.Name, "final merge", context.Options.OutageTimeout.TotalSeconds);
+            context.Log.Once("silent", peer.Name)?.WaitsForSilent(peer.Name, "final merge", context.Options.OutageTimeout.TotalSeconds);
         string howLong = request.Wait is { } limit ? $"for up to {limit.TotalSeconds:0} s" : "until it has finished";
         foreach (WorkerEntry peer in TrainersIn(view).Except(unheard))
-            log.Once($"trains {_began}", peer.Name)?.MergeWaits(peer.Name, howLong);
+            context.Log.Once($"trains {_began}", peer.Name)?.MergeWaits(peer.Name, howLong);
     }
 }

@@ -3,6 +3,7 @@ using Dpwa.FinalMerge;
 using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
+using Dpwa.Policies;
 using Dpwa.Progress;
 using Dpwa.Replication;
 using Dpwa.Training;
@@ -12,7 +13,8 @@ namespace Dpwa.Hosting;
 
 /// <summary>Collects the summary of a run from the parts of a worker, and logs it. Create it right after the last step.</summary>
 internal sealed class EndReport(
-    WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, TrainingLoop loop, DataCheck data, RunEnd end)
+    WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, WorkerPolicies policies, TrainingLoop loop, DataCheck data,
+    RunEnd end)
 {
     // Without a plan, the user is warned if the peers have trained this much longer than this worker.
     private const double MinStepsApart = 50;
@@ -38,7 +40,7 @@ internal sealed class EndReport(
             HasSpareRanks = context.Options.HasToken,
             KeptAs = context.Peers.Relay is { Keeps: true } ? context.Options.Run : null,
             Unit = loop.Plan.Unit,
-            HasSlowLink = end.Request.HasSlowLink,
+            HasSlowLink = policies.HasSlowLink,
             IsLeaving = end.Request.IsLeaving,
         };
 

@@ -106,7 +106,6 @@ internal sealed class MergeCoordinator(
             IsNonIid = isNonIid,
             Step = policies.StepTime,
             Loss = loop.Progress.RecentLoss,
-            HasSlowLink = policies.HasSlowLink,
         });
         sessions.Current.State = merge;
         loop.End();

@@ -8,16 +8,21 @@ namespace Dpwa.Hosting;
 /// <summary>Asks the operating system which processors this process trains on, and how busy it keeps its CPUs.</summary>
 internal sealed class ProcessorMeter : IProcessorMeter
 {
+    private Processors _processors;
     private TimeSpan _demandAtStart;
 
-    public void Start() => _demandAtStart = Demand();
+    public void Start()
+    {
+        int count = Math.Min(Environment.ProcessorCount, Processors.MaxCpus);
+        _processors = new Processors(MachineHash(), GpuHash(), CpuHash(), count, CpuPercent: 0);
+        _demandAtStart = Demand();
+    }
 
     public Processors Read(TimeSpan elapsed)
     {
-        int count = Math.Min(Environment.ProcessorCount, Processors.MaxCpus);
         TimeSpan used = Demand() - _demandAtStart;
-        double load = elapsed > TimeSpan.Zero ? used / elapsed / count : 0;
-        return new Processors(MachineHash(), GpuHash(), CpuHash(), count, (int)Math.Clamp(100 * load, 0, 100));
+        double load = elapsed > TimeSpan.Zero ? used / elapsed / _processors.CpuCount : 0;
+        return _processors with { CpuPercent = (int)Math.Clamp(100 * load, 0, 100) };
     }
 
     /// <summary>Returns the CPU time so far. On Linux, it includes the main thread's wait for a core that other programs use.</summary>

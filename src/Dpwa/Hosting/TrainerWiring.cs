@@ -71,7 +71,8 @@ internal sealed class TrainerWiring(WorkerParts worker)
         var average = new FinalAverage(context, _parts.Transport, heartbeats, members, _parts.Replica, _parts.Transfer, judge, own);
         var download = new FinalDownload(context, _parts.Transport, heartbeats, members, _parts.Transfer, _parts.Comparison);
         var end = new RunEnd(context, heartbeats, session.Watch, _parts.History, _model.Method, own, average, download, members);
-        return new WorkerState.Merging(end, new EndReport(context, heartbeats, _parts.History, worker.Loop, session.Data, end));
+        var report = new EndReport(context, heartbeats, _parts.History, _parts.Policies, worker.Loop, session.Data, end);
+        return new WorkerState.Merging(end, report);
     }
 
     private EndedRun CreateEndedRun(WorkerState.Merging merge, bool endsRun)

@@ -1,3 +1,5 @@
+using Dpwa.Training;
+
 namespace Dpwa.Hosting;
 
 /// <summary>Measures the steps of a trial, and decides when they are enough.</summary>
@@ -58,7 +60,7 @@ internal sealed class TrialSteps
     {
         get
         {
-            TimeSpan longestUsual = 4 * Median;
+            TimeSpan longestUsual = LoopTimer.PauseFactor * Median;
             return _durations.Count(step => step > longestUsual);
         }
     }

@@ -72,16 +72,15 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
         // Workers whose data Dpwa divides may begin with the same batch, before they have heard of each other.
         bool dividesStream = heartbeats.Header.Terms.Data == DataKind.Stream && Own.Content != default;
         bool choosesBatches = Own.Order == 0 && !dividesStream;
-        WorkerLog log = context.Log;
         foreach (WorkerEntry peer in members.Live.Concat(members.Gone))
         {
             Remember(peer.Data.Content);
             if (choosesBatches && Own.FirstBatches != 0 && Own.FirstBatches == peer.Data.FirstBatches)
-                log.Once("same batches")?.TrainsOnSameBatches(peer.Name);
+                context.Log.Once("same batches")?.TrainsOnSameBatches(peer.Name);
             if (Own.DividesOtherDataThan(peer.Data))
                 WarnOfOtherData(peer.Name);
             if (Own.Frozen.Contradicts(peer.Data.Frozen))
-                log.Once("other frozen tensors")?.HasOtherFrozenTensors(peer.Name);
+                context.Log.Once("other frozen tensors")?.HasOtherFrozenTensors(peer.Name);
         }
 
         Remember(Own.Content);

@@ -190,7 +190,6 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
 
     private void Warn(ulong peer, in RunHeader theirs, Comparison comparison)
     {
-        WorkerLog log = endpoint.Log;
         if (IsConflict(comparison, theirs))
         {
             Failure conflict = Explain(peer, theirs);
@@ -198,14 +197,14 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
             // A worker that comes to a peer which trains already gets an error instead.
             bool isRejected = !HasEntered && theirs.Phase != EntryPhase.Entering;
             if (!conflict.IsNormal && !isRejected)
-                log.Once("other run", conflict.Text)?.PeerIsInOtherRun(conflict.Sentence);
+                endpoint.Log.Once("other run", conflict.Text)?.PeerIsInOtherRun(conflict.Sentence);
             return;
         }
 
         // Frozen tensors have a warning of their own, which leaves out those that the program changes during training.
         string settings = comparison.Differences.Describe(withFrozenWeights: false);
         if (settings is not "")
-            log.Once("other experiment", settings)?.PeerHasOtherSettings(endpoint.NameOf(peer), settings);
+            endpoint.Log.Once("other experiment", settings)?.PeerHasOtherSettings(endpoint.NameOf(peer), settings);
     }
 
     /// <summary>The experiments of two workers, and their differences.</summary>

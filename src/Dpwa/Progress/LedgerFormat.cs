@@ -139,7 +139,7 @@ internal static class LedgerFormat
     /// <summary>Reads samples that lie before the cursors.</summary>
     private static void Read(ref WireReader reader, RangeSet samples, scoped ReadOnlySpan<long> cursors)
     {
-        for (long left = reader.Number(Math.Max(RangeSet.MaxRanges, cursors.Length)); left > 0; left--)
+        for (long left = reader.Number(RangeSet.MaxRangesIn(cursors.Length)); left > 0; left--)
         {
             int stripe = (int)reader.Number(cursors.Length - 1);
             long start = reader.Number(cursors[stripe]);
@@ -163,7 +163,7 @@ internal static class LedgerFormat
         long tokens = reader.Number(Tally.MaxCount);
         long steps = reader.Number(Tally.MaxCount);
         double sum = steps > 0 ? reader.Fixed<double>() : 0;
-        bool isValid = Math.Abs(sum) <= Tally.MaxLoss * Tally.MaxCount;
+        bool isValid = Math.Abs(sum) <= Tally.MaxLossSum;
         return reader.Require(isValid) ? new Tally(samples, tokens, steps, sum, skipped) : default;
     }
 }

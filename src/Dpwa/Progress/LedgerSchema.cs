@@ -69,7 +69,7 @@ internal static class LedgerSchema
 
     private static Tally TallyOf(Schema.StepCounter counter)
     {
-        Untrusted.Require(Math.Abs(counter.LossSum) <= Tally.MaxLoss * Tally.MaxCount);
+        Untrusted.Require(Math.Abs(counter.LossSum) <= Tally.MaxLossSum);
         double lossSum = counter.LossSteps > 0 ? counter.LossSum : 0;
         return new Tally(Count(counter.Samples), Count(counter.Tokens), Count(counter.LossSteps), lossSum, Count(counter.SkippedSamples));
 
@@ -134,7 +134,7 @@ internal static class LedgerSchema
     {
         if (fields is null)
             return;
-        int count = Untrusted.Number(fields.Stripes.Count, Math.Max(RangeSet.MaxRanges, cursors.Length));
+        int count = Untrusted.Number(fields.Stripes.Count, RangeSet.MaxRangesIn(cursors.Length));
         Untrusted.Require(fields.Starts.Count == count && fields.Lengths.Count == count);
         for (int i = 0; i < count; i++)
         {

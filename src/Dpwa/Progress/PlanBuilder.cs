@@ -70,9 +70,8 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
 
     private void Replace(int worldSize, int exchangeEvery, double clock)
     {
-        int ranks = Math.Min(worldSize, TrainingPlan.MaxWorldSize);
-        var plan = new TrainingPlan(request.Terms, Total: 0, ranks, request.Batch, request.ChunkOf(exchangeEvery), request.Seed);
-        double samplesDone = _oldPlan.Exists ? DoneWithOtherData() : DoneWithoutPlan(ranks, clock);
+        TrainingPlan plan = request.NewPlan(worldSize, exchangeEvery);
+        double samplesDone = _oldPlan.Exists ? DoneWithOtherData() : DoneWithoutPlan(plan.WorldSize, clock);
 
         // Earlier steps have read the beginning of the whole stream. That is not the beginning of each of its shards,
         // so only a stream that nobody has read yet can be divided by shards.

@@ -89,11 +89,12 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     public long? StepsOfAll(int worldSize) =>
         Data == DataKind.Own ? null : TotalOf(new(Terms, Total: 0, worldSize, Batch, Chunk: Batch, Seed)) / Batch;
 
-    /// <summary>Returns the <see cref="TrainingPlan.Chunk"/> of a plan that this worker creates.</summary>
-    public long ChunkOf(int exchangeEvery)
+    /// <summary>Returns a plan that this worker creates, as yet without its <see cref="TrainingPlan.Total"/>.</summary>
+    public TrainingPlan NewPlan(int worldSize, int exchangeEvery)
     {
         long steps = Math.Max(MinChunkSteps, Math.Max(exchangeEvery, 4L * Prefetch));
-        return Math.Min(TrainingPlan.MaxChunk / Batch, steps) * Batch;
+        long chunk = Math.Min(TrainingPlan.MaxChunk / Batch, steps) * Batch;
+        return new TrainingPlan(Terms, Total: 0, Math.Min(worldSize, TrainingPlan.MaxWorldSize), Batch, chunk, Seed);
     }
 
     /// <summary>Returns the <see cref="TrainingPlan.Total"/> of this request, at the world size and batch size of a plan.</summary>

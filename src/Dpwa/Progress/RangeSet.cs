@@ -27,6 +27,9 @@ internal sealed class RangeSet
 
     public bool IsEmpty => Length == 0;
 
+    /// <summary>Returns the number of ranges that a valid set can have.</summary>
+    public static int MaxRangesIn(int stripes) => Math.Max(MaxRanges, stripes);
+
     /// <summary>Returns the ranges of a stripe.</summary>
     public ReadOnlySpan<StripeRange> In(int stripe) =>
         Ranges[FirstEndingAtOrAfter(stripe, cursor: 0)..FirstEndingAtOrAfter(stripe + 1, cursor: 0)];

@@ -11,8 +11,10 @@ internal readonly record struct Tally(long Samples, long Tokens, long LossSteps,
     /// <summary>The limit of the counts, below which the sum over all workers is exact in a double.</summary>
     public const long MaxCount = 1L << 48;
 
+    public const double MaxLossSum = MaxLoss * MaxCount;
+
     /// <summary>A larger loss would leave the sum too coarse for the losses after it.</summary>
-    public const double MaxLoss = 1e12;
+    private const double MaxLoss = 1e12;
 
     public static Tally operator +(in Tally one, in Tally other) => new(
         one.Samples + other.Samples, one.Tokens + other.Tokens, one.LossSteps + other.LossSteps, one.LossSum + other.LossSum,

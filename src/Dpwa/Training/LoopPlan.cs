@@ -86,7 +86,8 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaHistory history, Da
     }
 
     /// <summary>A recipe that counts epochs of common data was written for one process, unless it says otherwise.</summary>
-    private double SplitOfPlan => Request is { WorkersPerStep: null, Unit: LengthUnit.Epochs, Data: not DataKind.Own } ? 1 : WorkersPerStep;
+    private double SplitOfPlan =>
+        Request is { WorkersPerStep: null, Unit: LengthUnit.Epochs, Data: not DataKind.Own } ? 1 : WorkersPerStep;
 
     /// <summary>Returns the number of global steps in which the workers read this many samples.</summary>
     public double StepsFor(long samples) => samples / WorkersPerStep / Ledger.Plan.Batch;

@@ -11,7 +11,7 @@ namespace Dpwa.Training;
 internal sealed class LoopTimer(TimeSpan began)
 {
     /// <summary>A step that takes this many times as long as usual includes a pause.</summary>
-    private const int PauseFactor = 4;
+    public const int PauseFactor = 4;
 
     /// <summary>A shorter delay is more likely due to the scheduler or the garbage collector.</summary>
     private static readonly TimeSpan MinPause = TimeSpan.FromMilliseconds(250);

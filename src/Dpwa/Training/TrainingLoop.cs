@@ -58,7 +58,7 @@ internal sealed class TrainingLoop
     {
         request = Plan.Begin(request);
         int rank = Plan.HasNoRank ? SampleSelector.NoRank : _shard.Rank;
-        long ownRow = Math.Min(_shard.WorldSize, TrainingPlan.MaxWorldSize) * request.ChunkOf(_context.Options.ExchangeEvery);
+        long ownRow = request.NewPlan(_shard.WorldSize, _context.Options.ExchangeEvery).Row;
         Batches.Begin(new SampleSelector(request, rank, _context.Id, ownRow));
         _history.Peers.Clear();
         Progress = new ProgressTracker(_context, _heartbeats, _history, Plan, _shard);
@@ -101,11 +101,11 @@ internal sealed class TrainingLoop
         bool hasPlan = Plan.Ledger.Plan.Exists;
         double progress = hasPlan && !Progress.AwaitsLength ? Progress.Fraction!.Value : Progress.AssumedFraction;
         double? dataSize = hasPlan ? _heartbeats.View.RelativeDataSize : null;
-        return Scale(kind, mode, slope, progress, new Trainers(_heartbeats.Liveness.Trainers, Plan.Split, dataSize));
+        return ScaleAt(kind, mode, slope, progress, new Trainers(_heartbeats.Liveness.Trainers, Plan.Split, dataSize));
     }
 
     /// <inheritdoc cref="RecipeScaling.Next"/>
-    public OptimizerScale Scale(OptimizerKind kind, ScalingMode mode, Slope? slope, double progress, Trainers trainers)
+    public OptimizerScale ScaleAt(OptimizerKind kind, ScalingMode mode, Slope? slope, double progress, Trainers trainers)
     {
         OptimizerScale scale = Scaling.Next(kind, mode, slope, progress, trainers);
         Text.LogChangeOfFactor(progress, trainers.Split);

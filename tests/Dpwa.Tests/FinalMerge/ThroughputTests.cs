@@ -11,23 +11,8 @@ public sealed class ThroughputTests
     private static readonly TimeSpan Startup = TimeSpan.FromSeconds(46);
 
     /// <summary>A worker with 1,000 steps of 8 samples in 100 s.</summary>
-    private static readonly WorkerEntry First = new("w1", 0)
-    {
-        Host = "pc",
-        Steps = 1000,
-        Samples = 8000,
-        Time = new TimeSpent(Seconds(100), Steps: 1000),
-        FirstStepAge = Startup,
-    };
-
-    private static readonly WorkerEntry Second = new("w2", 1)
-    {
-        Host = "pc",
-        Steps = 1000,
-        Samples = 8000,
-        Time = new TimeSpent(Seconds(100), Steps: 1000),
-        FirstStepAge = Startup,
-    };
+    private static readonly WorkerEntry First = SteadyWorker("w1", rank: 0);
+    private static readonly WorkerEntry Second = SteadyWorker("w2", rank: 1);
 
     public static TheoryData<string, int> Runs => new MatrixTheoryData<string, int>(["equal", "straggler", "offline"], [0, 1, 2]);
 
@@ -150,6 +135,15 @@ public sealed class ThroughputTests
 
         Assert.InRange(spent.Pauses / spent.Total, 0, 0.02);
     }
+
+    private static WorkerEntry SteadyWorker(string name, int rank) => new(name, rank)
+    {
+        Host = "pc",
+        Steps = 1000,
+        Samples = 8000,
+        Time = new TimeSpent(Seconds(100), Steps: 1000),
+        FirstStepAge = Startup,
+    };
 
     private static TimeSpan Seconds(double seconds) => TimeSpan.FromSeconds(seconds);
 

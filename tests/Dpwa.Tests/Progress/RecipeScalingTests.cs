@@ -320,6 +320,19 @@ public sealed class RecipeScalingTests
     }
 
     [Fact]
+    public void With_own_data_no_recipe_is_called_short_even_if_its_length_is_in_steps()
+    {
+        using var run = new Team(10) { OwnDataSize = 1000 };
+        run.Start(..).Until(0.3);
+
+        Assert.Empty(run.Training.Logged(nameof(LogMessages.RecipeIsShort)));
+    }
+
+    [Fact]
+    public void The_C_interface_has_the_engines_lag_of_the_slope() =>
+        Assert.Contains($"#define DPWA_SLOPE_LAG {Slope.Lag}", File.ReadLines(Path.Combine(Repository.Root, "src/Dpwa.Native/dpwa.h")));
+
+    [Fact]
     public void A_run_with_a_reward_reports_no_loss()
     {
         using var run = new Team(2) { HasReward = true };
@@ -364,6 +377,9 @@ public sealed class RecipeScalingTests
         /// <summary>The size of each worker's own data set, for one epoch; null if they share the steps.</summary>
         public int[]? OwnSizes { get; init; }
 
+        /// <inheritdoc cref="PlanRequest.OwnDataSize"/>
+        public long OwnDataSize { get; init; }
+
         public bool HasReward { get; init; }
 
         public Action<DpwaConnection>? BeforeScale { get; set; }
@@ -404,7 +420,7 @@ public sealed class RecipeScalingTests
             PlanRequest plan = OwnSizes is null
                 ? PlanRequest.Of(Dpwa.Progress.DataKind.Counted, 1, 1, epochs: null, Steps / Split, seed: 0)
                 : PlanRequest.Of(Dpwa.Progress.DataKind.Own, OwnSizes[rank], 1, epochs: 1, steps: null, seed: 0);
-            dpwa.Worker.BeginPlan(plan with { WorkersPerStep = Split, HasReward = HasReward });
+            dpwa.Worker.BeginPlan(plan with { WorkersPerStep = Split, HasReward = HasReward, OwnDataSize = OwnDataSize });
             while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
             {
                 dpwa.Worker.Loop.Batches.Draw(1);

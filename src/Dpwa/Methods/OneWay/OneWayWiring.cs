@@ -40,13 +40,14 @@ internal static class OneWayWiring
         var end = new OneWayEnd(
             context, parts.Heartbeats, replica, live, runner, staging, download, replacement, presence, streams, sharesAnchor);
 
+        long weights = replica.Layout.ElementsOf(TensorRole.Parameter);
         return new OneWayHost(
             context, history, live, parts.Decisions, parts.Results, parts.Steps, runner, staging, download, replacement, copies, presence,
             streams, end)
         {
             Name = method.Name,
             Join = new MethodJoin(download.CopyAsync, peer => method.RequiresCommonModel && copies.CatchesUpWith(peer)),
-            Advice = sharesAnchor ? new LinkAdvice(context, parts.Heartbeats, policies, replica.Layout.ElementsOf(TensorRole.Parameter)) : null,
+            Advice = sharesAnchor ? new LinkAdvice(context, parts.Heartbeats, policies, weights) : null,
         };
     }
 }

@@ -1,3 +1,4 @@
+using System.Globalization;
 using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Simulation;
@@ -21,9 +22,9 @@ public sealed class LinkAdviceTests
 
         run.Train(300);
 
-        // The warning counts only what heartbeats and headers leave of the link.
+        // The warning counts only what heartbeats and headers leave of the link, which is over half of it.
         LogEntry warning = Assert.Single(run[0].Logs.Of(nameof(LogMessages.LinkIsSlow)));
-        Assert.InRange((double)warning["Steps"]!, estimated, 1.5 * estimated);
+        Assert.InRange(double.Parse(warning["Steps"], CultureInfo.InvariantCulture), estimated, 2 * estimated);
     }
 
     private sealed class RandomWeights(ElementType type) : Fleet<Worker>(2, new DpwaOptions { Method = GossipMethods.Sparse })
