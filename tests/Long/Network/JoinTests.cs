@@ -123,8 +123,8 @@ public class JoinTests
         DpwaProcess replacement = users.Type("w4", line.Replace(line.Split(' ')[3], token));
 
         await SeeAsync(replacement, "has share 1 of 3");
-        await Task.WhenAll(SeeAsync(again, "knows all"), SeeAsync(replacement, "knows all"));
-        await Task.WhenAll(SeeAsync(again, "keeps up"), SeeAsync(replacement, "keeps up"));
+        await Task.WhenAll(SeeInTrainingAsync(again, "knows all"), SeeInTrainingAsync(replacement, "knows all"));
+        await Task.WhenAll(SeeInTrainingAsync(again, "keeps up"), SeeInTrainingAsync(replacement, "keeps up"));
         await users.AssertOneModelAsync(runs[1], again, replacement);
     }
 
@@ -137,7 +137,7 @@ public class JoinTests
         await SeeAsync(second, "This machine runs w2");
         DpwaProcess[] runs = [first, second, users.Type("w3", line)];
         await Task.WhenAll(runs.Select((run, i) => SeeAsync(run, $"has share {i + 1} of 3")));
-        await Task.WhenAll(runs.Select(run => SeeAsync(run, "knows all")));
+        await Task.WhenAll(runs.Select(run => SeeInTrainingAsync(run, "knows all")));
         return runs;
     }
 
@@ -147,10 +147,10 @@ public class JoinTests
         Assert.Contains("does not respond, directly or through a peer", await users.RunAsync("w2", "dpwa status", exitCode: 1));
         DpwaProcess again = await restart();
         await SeeAsync(again, "has share 3 of 3");
-        await SeeAsync(again, "knows all");
+        await SeeInTrainingAsync(again, "knows all");
 
         // It knows all from a copied model, which can become stale before its first exchange.
-        await SeeAsync(again, "keeps up");
+        await SeeInTrainingAsync(again, "keeps up");
         await users.AssertOneModelAsync(runs[0], runs[1], again);
     }
 }

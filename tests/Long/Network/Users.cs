@@ -60,6 +60,14 @@ internal sealed partial class Users : IAsyncDisposable
             ?? throw new InvalidOperationException($"'{text}' is missing in:\n{process.OutputText}");
     }
 
+    /// <summary>Waits for a line of a worker that would train forever. Fails if it takes over 3,000 steps without printing it.</summary>
+    public static async Task SeeInTrainingAsync(DpwaProcess process, string text)
+    {
+        int thousands = process.Output.All.Count(line => line.Contains("thousand steps", StringComparison.Ordinal));
+        await Task.WhenAny(SeeAsync(process, text), SeeAsync(process, $"has taken {thousands + 4} thousand steps"));
+        Assert.True(process.OutputText.Contains(text, StringComparison.Ordinal), $"'{text}' is missing in:\n{process.OutputText}");
+    }
+
     /// <summary>Ends the training, and checks that the runs end with one model, which one of them saves.</summary>
     public async Task AssertOneModelAsync(params DpwaProcess[] runs)
     {
@@ -67,13 +75,16 @@ internal sealed partial class Users : IAsyncDisposable
         string[] merged = await Task.WhenAll(runs.Select(run => SeeAsync(run, "merged without []")));
         Assert.Single(merged.Select(line => line.Split('|')[1]).Distinct());
 
-        // All weights but the last have settled at 1 early in the run, each on its own worker.
-        string[] settled = merged[0].Split("]: ")[1].Split(' ')[..^1];
-        Assert.All(settled, weight => Assert.InRange(double.Parse(weight, CultureInfo.InvariantCulture), 0.9, 1.1));
+        // Each weight but the last has been brought close to 1 by one of the workers.
+        string[] learned = merged[0].Split("]: ")[1].Split(' ')[..^1];
+        Assert.All(learned, weight => Assert.InRange(double.Parse(weight, CultureInfo.InvariantCulture), 0.9, 1.1));
         Assert.All(await Task.WhenAll(runs.Select(run => run.ExitCodeAsync())), code => Assert.Equal(0, code));
         DpwaProcess saver = Assert.Single(runs, run => run.OutputText.Contains("| saves", StringComparison.Ordinal));
         Assert.Matches(@"w1 +\| saves", saver.OutputText);
         Assert.All(runs, run => Assert.Contains("dpwa | Done: ", run.OutputText, StringComparison.Ordinal));
+
+        // The table of the workers is only in the log. It has a row for each of them, in the log of each machine.
+        Assert.Equal(runs.Length * runs.Length, Logs.Split('\n').Count(line => line.EndsWith("B  included", StringComparison.Ordinal)));
     }
 
     /// <summary>Starts OpenSSH's server on some machines, and lets everybody log in there. Skips the test if it is not installed.</summary>
