@@ -53,7 +53,7 @@ public class OutageTests
         RunSummary summary = run.SaveInFile.Summary;
         double lost = new MissingSamples(run, run.SaveInFile).Share;
         Assert.InRange(lost, 0.03, 0.2);
-        Assert.Equal(lost, summary.MissingShare, tolerance: lost / 2);
+        Assert.Equal(lost, summary.MissingShare, tolerance: lost / 3);
         Assert.Contains($"The model lacks about {100 * summary.MissingShare:0} % of the updates.", $"{summary}");
     }
 

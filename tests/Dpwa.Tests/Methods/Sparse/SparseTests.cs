@@ -97,7 +97,7 @@ public class SparseTests
         }
 
         ratios.Sort();
-        Assert.InRange(ratios[ratios.Count / 2], 0, 0.93);
+        Assert.InRange(ratios[ratios.Count / 2], 0, 0.91);
         Assert.InRange(ratios[^1], 0, 1);
     }
 
