@@ -145,7 +145,7 @@ internal sealed class EndedRun
 
         if (trainsAgain)
         {
-            // A sweep trains many times, and must not fill the disk with rescue files.
+            // The program has passed its saves without failing, so neither the relay nor the summary needs a copy of this model.
             Offer.Withdraw();
             Result.DeleteRescueFile();
         }

@@ -88,7 +88,7 @@ internal sealed class RescueCheckpoint(
             CheckpointFile.Write(path, tensors, [], mode: DurableFile.OwnerOnly);
             context.Log.KeepsRescueFile(path);
 
-            // A sweep trains many times, and must not fill the disk with rescue files.
+            // A program that calls Dpwa itself may get this file only as its next training begins. Its sweep must not fill the disk.
             if (start.LastRescueFile.Value is { } earlier && earlier != path)
                 BestEffort.Delete(earlier);
             start.LastRescueFile.Value = path;

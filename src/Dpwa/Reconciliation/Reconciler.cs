@@ -52,7 +52,8 @@ internal static partial class Reconciler
         bool keepsOwn = Outranks(own, peer, at);
         (ModelHistory winner, ModelHistory loser) = keepsOwn ? (own, peer) : (peer, own);
 
-        // With one counter, both sides take the delay of a packet for their own lead, and would ignore each other forever.
+        // Workers that were added with AddPeer share one step counter. A packet has aged on its way, so each worker seems to be
+        // ahead of the other, and both would ignore each other forever. That lead counts as no gap.
         bool mayBeDelay = keepsOwn && at.Occasion == Occasion.Packet && AreAlikeOnOneCounter(winner.Ledger, loser.Ledger);
         double gap = mayBeDelay ? 0 : GapOf(winner, loser, at);
         if (MayBeAveraged(winner, loser, at) && gap <= ToleranceFor(winner, loser, at))

@@ -111,6 +111,21 @@ public sealed class StandbyTests : IDisposable
     }
 
     [Fact]
+    public void A_sweep_without_standbys_keeps_only_its_last_rescue_file()
+    {
+        // Without the worker that has started the run, the program may believe that it is not the one to save.
+        Worker[] others = _fleet.Workers[1..];
+        for (int training = 1; training <= 3; training++)
+        {
+            _fleet.Run(worker => worker.TrainAsync(30), others);
+            _fleet.Run(worker => worker.MergeAsync(), others);
+            Array.ForEach(others, worker => worker.Close());
+        }
+
+        Assert.EndsWith("-3.final.safetensors", Assert.Single(Directory.GetFiles(_folder["rescue"])));
+    }
+
+    [Fact]
     public void A_rescue_file_that_cannot_be_written_is_only_a_warning()
     {
         File.WriteAllText(_folder["rescue"], "not a folder");
