@@ -7,7 +7,7 @@ kernel that only consumes time, and adds noise to 1/16 of the weights. The loop 
 loss after every step, as most loops do, or never synchronizes with the GPU. The table shows the
 worse of the two workers, measured in the second half of training.
 
-The simulated GPU (python/tests/simulated_gpu) copies with the CPU on the training thread. That time
+The simulated GPU (in python/tests/support) copies with the CPU on the training thread. That time
 is not attributed to Dpwa, but it takes a core away from the engine's threads, so use an idle
 machine. On a busy one, only the waits and the CPU times are meaningful. Requires Linux, PyTorch and
 the package dpwa.
@@ -99,8 +99,8 @@ class RealGpu:
 def open_gpu(device: str, index: int) -> Gpu:
     if device == "cuda":
         return RealGpu(index)
-    sys.path.append(str(Path(__file__).resolve().parents[1] / "python" / "tests"))
-    import simulated_gpu
+    sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))
+    from tests.support import simulated_gpu
 
     gpu = simulated_gpu.install("cuda")
     gpu.finds_races = False

@@ -19,8 +19,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "python/tests"))
-import shapes
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))
+from tests.support import shapes
 
 WORKERS = (1, 2, 4)
 

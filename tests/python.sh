@@ -12,12 +12,12 @@
 #   bash tests/python.sh --scripts            unchanged Accelerate scripts with faults and resumes, and runs that must keep their result
 #   bash tests/python.sh --terminal           compares the output of real runs in tmux with its snapshots
 #   bash tests/python.sh --internet           trains with real workers on long and lossy paths; needs root and iproute2
-#   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_run.py -k saves
+#   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_loop.py -k saves
 #
 # Each mode selects its tests by the markers that python/pyproject.toml lists.
 #
 # DPWA_TEST_DEVICE (cpu, simulated or cuda) and DPWA_TEST_METHOD (default: auto) choose the device and the method of selected tests:
-#   DPWA_TEST_METHOD=sparse bash tests/python.sh python/tests/test_conformance.py
+#   DPWA_TEST_METHOD=sparse bash tests/python.sh python/tests/integrations/test_conformance.py
 #
 # Only the engine is compiled ahead of time, and only if it has changed. The dpwa command is that of the ordinary .NET build.
 set -euo pipefail
@@ -32,7 +32,7 @@ build() {
   rm -rf "$site"
   mkdir -p "$site/dpwa/bin"
   (cd python/src && find dpwa -name '*.py' -exec cp --parents -t "$site" {} +)
-  cp python/tests/fast_imports.py "$site/sitecustomize.py"
+  cp python/tests/support/fast_imports.py "$site/sitecustomize.py"
   ln -s "$PWD/src/Dpwa.Cli/bin/Release/net10.0/Dpwa.Cli" "$site/dpwa/bin/dpwa"
   PYTHONPATH=python flock --close artifacts "$python" - "$site/dpwa/libdpwa.so" << 'PYTHON'
 import shutil, sys
@@ -60,19 +60,19 @@ if [ "${1-}" = --oldest ] || [ "${1-}" = --latest ]; then
   exit
 fi
 if [ "${1-}" = --matrix ]; then
-  DPWA_TEST_DEVICE=simulated pytest python/tests -m 'gpu and not gpu_gate' "${@:2}"
+  DPWA_TEST_DEVICE=simulated pytest python/tests -m 'gpu and not (gpu_gate or selftest)' "${@:2}"
   DPWA_TEST_DEVICE=cpu pytest python/tests -m slow "${@:2}"
   exit
 fi
 if [ "${1-}" = --qlora ]; then
   PYTHONPATH+=:$(bash tests/bitsandbytes.sh)
   "$python" -c 'import bitsandbytes'        # without it, the tests would be skipped
-  DPWA_TEST_DEVICE=cpu pytest -n 0 --capture=no python/tests/{test_*,selftest_runs}.py -m qlora "${@:2}"
+  DPWA_TEST_DEVICE=cpu pytest -n 0 --capture=no python/tests -m qlora "${@:2}"
   exit
 fi
 if [ "${1-}" = --trainers ]; then
   python=$(bash tests/python-environment.sh requirements-trainers.txt)
-  DPWA_TEST_DEVICE=cpu pytest -n 2 python/tests/test_{trainers,yolo}.py "${@:2}"
+  DPWA_TEST_DEVICE=cpu pytest -n 2 python/tests -m 'trainers and not terminal' "${@:2}"
   exit
 fi
 if [ "${1-}" = --scripts ]; then
@@ -80,17 +80,19 @@ if [ "${1-}" = --scripts ]; then
   command -v micromamba > /dev/null || { echo "skipped: the oldest and the newest Python need micromamba"; exit; }
   for version in 3.9 3.12 3.14; do        # the oldest, the last before PEP 667, and the newest
     cache=${XDG_CACHE_HOME:-$HOME/.cache}/dpwa
-    [ -x "$cache/python$version/bin/python" ] ||
-      flock "$cache/lock" micromamba create -y -q -r "$cache/conda" -p "$cache/python$version" -c conda-forge "python=$version"
-    PYTHONPATH='' "$cache/python$version/bin/python" -B python/tests/test_variables.py
+    python=$cache/pytest-$version/bin/python
+    [ -x "$python" ] ||
+      flock "$cache/lock" micromamba create -y -q -r "$cache/conda" -p "$cache/pytest-$version" -c conda-forge "python=$version" pytest
+    # These have no PyTorch, which conftest.py and the other modules import. The gate runs this module too.
+    PYTHONPATH='' "$python" -B -m pytest -q -p no:cacheprovider --noconftest python/tests/integrations/accelerate/test_variables.py
   done
   exit
 fi
 if [ "${1-}" = --terminal ]; then
   [ -n "${CI-}" ] || dotnet build -c Release -v quiet --nologo examples/GettingStarted
-  pytest -n 2 python/tests/terminal_runs.py -k 'not Yolo'
+  pytest -n 2 python/tests -m 'terminal and not trainers'
   python=$(bash tests/python-environment.sh requirements-trainers.txt)
-  pytest -n 2 python/tests/terminal_runs.py -k Yolo
+  pytest -n 2 python/tests -m 'terminal and trainers'
   exit
 fi
 if [ "${1-}" = --internet ]; then
@@ -98,20 +100,20 @@ if [ "${1-}" = --internet ]; then
   cat docs/*/*.md > "$site/text.txt"
   exec "$python" benchmarks/internet.py "$site/text.txt" --check
 fi
-[ $# = 0 ] || exec "$python" -m pytest "$@"
+[ $# = 0 ] || exec "$python" -m pytest -m '' "$@"
 
 # These use the cores while the tests on the CPU wait for their peers.
 {
   lint
   bash tests/c-client.sh "$site/dpwa"
-  DPWA_TEST_HALF=$PWD/python/tests/half.py PATH=$(dirname "$python"):$PATH \
+  DPWA_TEST_HALF=$PWD/python/tests/support/programs/half.py PATH=$(dirname "$python"):$PATH \
     dotnet test --project tests/Dpwa.TorchSharp.Tests -c Release ${CI:+--no-build} -- --filter-class '*.MixedClusterTests' --fail-skips on
   DPWA_TEST_DEVICE=simulated pytest -n 0 python/tests -m gpu_gate
 } > "$site/others.log" 2>&1 &
 others=$!
 
 status=0
-DPWA_TEST_DEVICE=cpu pytest python/tests -m 'not slow and not scripts and not trainers and not examples' || status=$?
+DPWA_TEST_DEVICE=cpu pytest python/tests || status=$?        # python/pyproject.toml selects the tests of the gate
 wait "$others" || status=$?
 cat "$site/others.log"
 exit "$status"

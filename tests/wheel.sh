@@ -5,7 +5,7 @@
 #   bash tests/wheel.sh
 #   bash tests/wheel.sh --arm64       compiles for arm64 instead, and runs the C program in an emulator
 #
-# Installs Debian's PyTorch and QEMU with apt-get.
+# Installs Debian's PyTorch, pytest and QEMU with apt-get.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)
@@ -21,13 +21,13 @@ if [ "${1-}" = --arm64 ]; then
 fi
 
 python=/usr/bin/python3
-"$python" -c 'import torch' 2> /dev/null || bash tests/install.sh python3-torch
+"$python" -c 'import pytest, torch' 2> /dev/null || bash tests/install.sh python3-pytest python3-torch
 "$present" -m build --no-isolation --outdir "$work/python" python
 RELEASE_DIR=$work PYTHON=$present bash release/build.sh archive
 RELEASE_DIR=$work timeout 120 bash release/check.sh archive
 "$present" -m pip install --no-index --no-cache-dir --no-compile --target "$work/site" "$work"/python/*.whl
-timeout 300 "$python" python/tests/wheel_only.py "$work/site"
-export PYTHONPATH=$work/site OMP_NUM_THREADS=1
+export PYTHONPATH=$work/site OMP_NUM_THREADS=1 PYTEST_ADDOPTS='-q -p no:cacheprovider'
+timeout 300 "$python" -m pytest python/tests -m installed
 
 # A wheel may be copied to an older machine, so its command and its portable engine must run on a processor without AVX.
 if [ "$(uname -m)" = x86_64 ]; then
@@ -38,15 +38,14 @@ fi
 
 # Debian's PyTorch is some years old. It has the adapters, but not dpwa.Training. It gets the portable engine, which the
 # other tests would not load on this processor.
-DPWA_LIBRARY=$work/site/dpwa/libdpwa.so timeout 300 "$python" -m unittest discover -s python/tests
+DPWA_LIBRARY=$work/site/dpwa/libdpwa.so timeout 300 "$python" -m pytest python/tests -m 'not (installed or selftest or terminal)'
 
 # Besides the examples, these use features of the compiled command that wheel_only.py does not: invitations and islands.
-DPWA_TEST_FRAMEWORKS=required timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests -m 'examples or wheel'
+DPWA_TEST_FRAMEWORKS=required timeout 900 "$present" -m pytest python/tests -m 'examples or wheel'
 
 # The self-test passes on both devices, and notices mutants. Its two workers share one of the simulated GPUs.
-timeout 900 "$present" -m pytest -q -p no:cacheprovider python/tests/selftest_runs.py
-DPWA_TEST_DEVICE=simulated CUDA_VISIBLE_DEVICES=1 timeout 900 "$present" -m pytest -q -p no:cacheprovider \
-  python/tests/selftest_runs.py -m gpu
+timeout 900 "$present" -m pytest python/tests -m selftest
+DPWA_TEST_DEVICE=simulated CUDA_VISIBLE_DEVICES=1 timeout 900 "$present" -m pytest python/tests -m 'selftest and gpu'
 
 # Under torchrun, the workers find each other without the dpwa command.
 example=$PWD/examples/pytorch/quickstart.py

@@ -1,4 +1,4 @@
-"""Installs the simulated GPU before torch is imported, and fails each test that has a race."""
+"""The fixtures that all folders share, and the measurement of each test's CPU time."""
 
 import contextlib
 import os
@@ -6,8 +6,18 @@ import signal
 import time
 from pathlib import Path
 
-import devices
 import pytest
+
+# This installs the simulated GPU, which must happen before anything imports torch.
+from tests.support import devices
+
+# isort: split
+from tests.support.hostile import HostileRun
+from tests.support.islands import Islands
+from tests.support.kernels import Kernels
+from tests.support.machines import Machines
+from tests.support.outages import Outages
+from tests.support.workspace import METHOD, Workspace
 
 # A background job of a shell ignores Ctrl-C, and the tests that send it would wait forever.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -17,8 +27,55 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 os.environ.setdefault("DPWA_STAGGER", "0")
 
 
+@pytest.fixture
+def exit_stack():
+    """Closes the workers and ends the processes that a test has started, in reverse order."""
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def method():
+    """The method of a test's workers. Override or parametrize it to choose another."""
+    return METHOD
+
+
+@pytest.fixture
+def workspace(tmp_path, exit_stack, method):
+    """Starts workers in ``tmp_path``: ``workspace.team(2).run(function, argument1, argument2)``."""
+    return Workspace(tmp_path, exit_stack, method)
+
+
+@pytest.fixture
+def islands(tmp_path, exit_stack, method):
+    return Islands(tmp_path, exit_stack, method)
+
+
+@pytest.fixture
+def outages(tmp_path, exit_stack):
+    return Outages(tmp_path, exit_stack)
+
+
+@pytest.fixture
+def hostile_run(tmp_path, exit_stack):
+    return HostileRun(tmp_path, exit_stack)
+
+
+@pytest.fixture
+def kernels(tmp_path, exit_stack):
+    return Kernels(tmp_path, exit_stack)
+
+
+@pytest.fixture
+def machines(tmp_path, monkeypatch, exit_stack):
+    """The test runs in the folder that has the machines' folders and their logs."""
+    monkeypatch.chdir(tmp_path)
+    return Machines(tmp_path, exit_stack)
+
+
 @pytest.fixture(autouse=True)
 def no_races():
+    """Fails each test during which the simulated GPU has found a race."""
     if devices.GPU:
         devices.GPU.races = 0
     yield
@@ -36,13 +93,12 @@ def cpu_seconds():
     return sum(os.times()[:4]) + (ticks and ticks / os.sysconf("SC_CLK_TCK"))
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_protocol(item):
     """Records the CPU time of each test and its processes in the folder ``DPWA_TEST_TIMES``."""
     cpu_before, began = cpu_seconds(), time.monotonic()
-    result = yield
+    yield
     if folder := os.environ.get("DPWA_TEST_TIMES"):
         cpu, duration = cpu_seconds() - cpu_before, time.monotonic() - began
         with Path(folder, f"python-{os.getpid()}.tsv").open("a") as file:
             file.write(f"{cpu:.2f}\t{duration:.2f}\t{item.nodeid}\n")
-    return result

@@ -1,23 +1,10 @@
-"""The structure of the package: its imports, and its declarations of the C interface."""
+"""The structure of the package: its imports, its private modules, and who may inspect the stack."""
 
 import ast
 import graphlib
 import re
-import runpy
-import unittest
-from pathlib import Path
 
-from dpwa._native import abi
-
-PROJECT = Path(__file__).resolve().parents[1]
-SOURCES = PROJECT / "src"
-
-
-def name_of(path):
-    return ".".join(path.relative_to(SOURCES).with_suffix("").parts).removesuffix(".__init__")
-
-
-MODULES = {name_of(path): path for path in SOURCES.rglob("*.py")}
+from tests.support.sources import MODULES, PROJECT, SOURCES, name_of
 
 
 def imports_of(node, package):
@@ -51,127 +38,56 @@ def graph():
     }
 
 
-class Imports(unittest.TestCase):
-    def test_the_graph_has_every_kind_of_import(self):
-        imports = graph()
-        self.assertLessEqual({"dpwa.launch", "dpwa._data"}, imports["dpwa.training"])
-        self.assertIn("dpwa._native.abi", imports["dpwa._training.core"])
-        # Inside a function.
-        self.assertIn("dpwa._integrations.transformers", imports["dpwa._integrations.auto"])
-        # Under TYPE_CHECKING.
-        self.assertIn("dpwa.loop", imports["dpwa"])
-
-    def test_no_modules_import_each_other(self):
-        graphlib.TopologicalSorter(graph()).prepare()
-
-    def test_no_subpackages_import_each_other(self):
-        parts = {}
-        for name, imports in graph().items():
-            part = name.split(".")[:2][-1]
-            parts.setdefault(part, set()).update(
-                {one.split(".")[:2][-1] for one in imports} - {part}
-            )
-        graphlib.TopologicalSorter(parts).prepare()
+def test_the_graph_has_every_kind_of_import():
+    imports = graph()
+    assert {"dpwa.launch", "dpwa._data"} <= imports["dpwa.training"]
+    assert "dpwa._native.abi" in imports["dpwa._training.core"]
+    # Inside a function.
+    assert "dpwa._integrations.transformers" in imports["dpwa._integrations.auto"]
+    # Under TYPE_CHECKING.
+    assert "dpwa.loop" in imports["dpwa"]
 
 
-class PrivateModules(unittest.TestCase):
-    """A module is private if it lies in a package whose name begins with an underscore."""
-
-    def test_only_the_subpackages_of_dpwa_begin_with_an_underscore(self):
-        marked = {name for name in MODULES if re.search(r"\._[a-z]\w*$", name)}
-        subpackages = {f"dpwa.{path.parent.name}" for path in SOURCES.glob("dpwa/_*/__init__.py")}
-        self.assertEqual(subpackages, marked)
-
-    def test_each_other_module_has_a_docstring_and_lists_only_documented_names(self):
-        index = (PROJECT.parent / "docs/reference/python-api.md").read_text(encoding="utf-8")
-        listed = set()
-        for name, path in MODULES.items():
-            if name.startswith("dpwa._"):
-                continue
-            tree = ast.parse(path.read_text(encoding="utf-8"))
-            self.assertTrue(ast.get_docstring(tree), name)
-            lists = [node for node in tree.body if ast.unparse(node).startswith("__all__")]
-            self.assertEqual(1, len(lists), f"{name} is public, so it needs __all__")
-            listed.update(ast.literal_eval(lists[0].value))
-        self.assertEqual(set(re.findall(r"^\| `dpwa[\w.]*\.(\w+)`", index, re.MULTILINE)), listed)
+def test_no_modules_import_each_other():
+    graphlib.TopologicalSorter(graph()).prepare()
 
 
-class Callers(unittest.TestCase):
-    def test_only_one_module_inspects_the_stack(self):
-        """An answer that depends on who asks is wrong for the next caller.
-
-        An Accelerate script has no other place from which to learn its length.
-        """
-        pattern = re.compile(
-            r"\b(_getframe|currentframe|f_back|getouterframes|inspect\.stack|(extract|format|walk)_stack)\b"
-        )
-        self.assertEqual(
-            ["dpwa._integrations.accelerate.variables"],
-            [
-                name
-                for name, path in MODULES.items()
-                if pattern.search(path.read_text(encoding="utf-8"))
-            ],
-        )
+def test_no_subpackages_import_each_other():
+    parts = {}
+    for name, imports in graph().items():
+        part = name.split(".")[:2][-1]
+        parts.setdefault(part, set()).update({one.split(".")[:2][-1] for one in imports} - {part})
+    graphlib.TopologicalSorter(parts).prepare()
 
 
-class Declarations(unittest.TestCase):
-    def test_the_module_is_generated_from_the_current_header(self):
-        generator = runpy.run_path(str(PROJECT / "generate_abi.py"))
-        self.assertEqual(
-            generator["generate"](),
-            generator["MODULE"].read_text(encoding="utf-8"),
-            "run python/generate_abi.py",
-        )
-
-    def test_the_engine_exports_the_functions_of_the_header_with_the_same_parameters(self):
-        sizes = {
-            "int": "c_int",
-            "Recipients": "c_int",
-            "long": "c_long",
-            "float": "c_float",
-            "double": "c_double",
-        }
-        source = "".join(
-            path.read_text(encoding="utf-8")
-            for path in (PROJECT.parent / "src" / "Dpwa.Native").glob("Exports*.cs")
-        )
-        exported = {
-            name: [
-                "pointer" if "*" in one else sizes[one.split()[0]]
-                for one in parameters.split(",")
-                if one
-            ]
-            for name, parameters in re.findall(r'EntryPoint = "(\w+)"\)\][^(]*\(([^)]*)\)', source)
-        }
-        declared = {
-            name: [
-                one.__name__ if one.__name__ in sizes.values() else "pointer" for one in parameters
-            ]
-            for name, (_, parameters) in abi.FUNCTIONS.items()
-        }
-        self.assertEqual(declared, exported)
+def test_only_the_subpackages_of_dpwa_begin_with_an_underscore():
+    marked = {name for name in MODULES if re.search(r"\._[a-z]\w*$", name)}
+    subpackages = {f"dpwa.{path.parent.name}" for path in SOURCES.glob("dpwa/_*/__init__.py")}
+    assert marked == subpackages
 
 
-class ArchitecturePage(unittest.TestCase):
-    def setUp(self):
-        self.page = (PROJECT.parent / "docs/concepts/architecture.md").read_text(encoding="utf-8")
+def test_each_other_module_has_a_docstring_and_lists_only_documented_names():
+    index = (PROJECT.parent / "docs/reference/python-api.md").read_text(encoding="utf-8")
+    listed = set()
+    for name, path in MODULES.items():
+        if name.startswith("dpwa._"):
+            continue
+        tree = ast.parse(path.read_text(encoding="utf-8"))
+        assert ast.get_docstring(tree), name
+        lists = [node for node in tree.body if ast.unparse(node).startswith("__all__")]
+        assert len(lists) == 1, f"{name} is public, so it needs __all__"
+        listed.update(ast.literal_eval(lists[0].value))
+    assert listed == set(re.findall(r"^\| `dpwa[\w.]*\.(\w+)`", index, re.MULTILINE))
 
-    def test_each_test_that_it_names_exists(self):
-        named = re.findall(r"`(\w+\.py)::(\w+)`", self.page)
-        self.assertTrue(named)
-        missing = [
-            f"{file}::{name}"
-            for file, name in named
-            if f"def {name}(" not in (PROJECT / "tests" / file).read_text(encoding="utf-8")
-        ]
-        self.assertEqual([], missing)
 
-    def test_it_links_to_each_file_with_a_trick(self):
-        root = PROJECT.parent
-        sources = [*MODULES.values(), *root.glob("src/**/*.py"), *root.glob("src/**/*.cs")]
-        with_tricks = [
-            path.relative_to(root).as_posix() for path in sources if b"Trick:" in path.read_bytes()
-        ]
-        self.assertTrue(with_tricks)
-        self.assertEqual([], [path for path in with_tricks if f"(../../{path})" not in self.page])
+def test_only_one_module_inspects_the_stack():
+    """An answer that depends on who asks is wrong for the next caller.
+
+    An Accelerate script has no other place from which to learn its length.
+    """
+    pattern = re.compile(
+        r"\b(_getframe|currentframe|f_back|getouterframes|inspect\.stack|(extract|format|walk)_stack)\b"
+    )
+    assert [
+        name for name, path in MODULES.items() if pattern.search(path.read_text(encoding="utf-8"))
+    ] == ["dpwa._integrations.accelerate.variables"]

@@ -3,15 +3,18 @@ workers.
 """
 
 import gc
+import re
 import traceback
-import unittest
 
 import numpy
-from test_adapters import Warnings, cluster, together
-from test_simulation import quadratic, square
+import pytest
 
 import dpwa
 from dpwa.adapters.numpy import DpwaNumpyAdapter
+from tests.support.clusters import cluster
+from tests.support.logs import Warnings
+from tests.support.quadratic import quadratic, square
+from tests.support.waiting import together
 
 MOST_STEPS = 1_000_000
 
@@ -54,7 +57,13 @@ def my_mistake(*_):
     raise LookupError("my mistake")
 
 
-class Simulated(unittest.TestCase):
+def use_first_block():
+    """Returns a visit that keeps its first block, and uses it in later calls."""
+    kept = []
+    return lambda block, _: kept.append(block) or kept[0].anchor
+
+
+class TestSimulated:
     def test_a_method_averages_through_a_kill_and_a_late_join_with_the_same_result_for_the_same_seed(
         self,
     ):
@@ -68,11 +77,11 @@ class Simulated(unittest.TestCase):
             )
 
         curves = run()
-        self.assertLess(
-            curves["Halfway"].consensus_distance[-1],
-            0.7 * curves["Scripted"].consensus_distance[-1],
+        assert (
+            curves["Halfway"].consensus_distance[-1]
+            < 0.7 * curves["Scripted"].consensus_distance[-1]
         )
-        self.assertEqual(curves, run())
+        assert run() == curves
 
     def test_each_process_has_its_own_copy_which_is_reset_first(self):
         calls = []
@@ -89,11 +98,10 @@ class Simulated(unittest.TestCase):
         method = Counting()
         simulate(method, duration=10, outages=[(1, 3, 4)])
 
-        self.assertEqual(
-            (3, {3}, 4),
-            (len({id(one[0]) for one in calls}), {one[1] for one in calls}, calls[-1][2]),
-        )
-        self.assertFalse(hasattr(method, "blocks"))
+        assert len({id(one[0]) for one in calls}) == 3
+        assert {one[1] for one in calls} == {3}
+        assert calls[-1][2] == 4
+        assert not hasattr(method, "blocks")
 
     def test_a_visit_gets_each_block_and_may_keep_its_weights(self):
         seen = {}
@@ -105,10 +113,11 @@ class Simulated(unittest.TestCase):
             )
         )
 
-        self.assertEqual(
-            [("first", 2500, 2, {0}), ("first", 2500, 2, {0}), ("second", 3, 2, {1})],
-            [(*seen[index][:3], set(seen[index][3])) for index in range(3)],
-        )
+        assert [(*seen[index][:3], set(seen[index][3])) for index in range(3)] == [
+            ("first", 2500, 2, {0}),
+            ("first", 2500, 2, {0}),
+            ("second", 3, 2, {1}),
+        ]
 
     def test_a_method_can_update_selected_weights_and_anchor_values(self):
         anchors = []
@@ -119,25 +128,24 @@ class Simulated(unittest.TestCase):
                 block.set_anchor([1.25, 0.75], [2, 0])
                 anchors.append(block.anchor.tolist())
 
-        self.assertEqual([0.75, 1, 1.25], simulate(Scripted(visit)).model["second"].tolist())
-        self.assertEqual([0.75, 1, 1.25], anchors[-1])
+        assert simulate(Scripted(visit)).model["second"].tolist() == [0.75, 1, 1.25]
+        assert anchors[-1] == [0.75, 1, 1.25]
 
     def test_an_answer_goes_to_the_sender(self):
         answers = set()
 
         def receive(peer, block, message):
             if message == b"?":
-                self.assertFalse(block.send_to("nobody", b""))
+                assert not block.send_to("nobody", b"")
                 block.send_to(peer, peer.encode())
             else:
                 answers.add((peer, message.decode()))
 
         simulate(Scripted(lambda block, _: block.send_to_all(b"?"), receive), workers=3)
 
-        self.assertEqual(
-            {(f"w{one}", f"w{other}") for one in (1, 2, 3) for other in (1, 2, 3) if one != other},
-            answers,
-        )
+        assert answers == {
+            (f"w{one}", f"w{other}") for one in (1, 2, 3) for other in (1, 2, 3) if one != other
+        }
 
     def test_a_method_can_send_in_a_ring(self):
         edges = set()
@@ -151,7 +159,7 @@ class Simulated(unittest.TestCase):
             workers=3,
         )
 
-        self.assertEqual({("w1", 1), ("w2", 2), ("w3", 0)}, edges)
+        assert edges == {("w1", 1), ("w2", 2), ("w3", 0)}
 
     def test_a_malformed_message_is_logged(self):
         with Warnings() as warnings:
@@ -159,11 +167,11 @@ class Simulated(unittest.TestCase):
                 Scripted(lambda block, _: block.send_to_all(b""), lambda *_: numpy.bool_(False))
             )
 
-        self.assertRegex("".join(warnings), "Simulating Scripted, at .* sent a malformed message")
+        assert re.search("Simulating Scripted, at .* sent a malformed message", "".join(warnings))
 
-    def test_misusing_a_block_raises_an_error(self):
-        kept = []
-        for error, text, visit in [
+    @pytest.mark.parametrize(
+        ("error", "text", "visit"),
+        [
             (ValueError, "Expected \\d+ values, but got 2", lambda block, _: block.add([1, 2])),
             (ValueError, "NaN", lambda block, weights: block.set_anchor(weights + numpy.nan)),
             (ValueError, "indices must be", lambda block, _: block.update([2**32], 1, [0])),
@@ -171,21 +179,24 @@ class Simulated(unittest.TestCase):
             (ValueError, "limit is 65536", lambda block, _: block.send_to_all(bytes(65537))),
             (TypeError, "must be bytes", lambda block, _: block.send_to_all("text")),
             (ValueError, "read-only", lambda _, weights: weights.fill(0)),
-            (
-                RuntimeError,
-                "only during the call",
-                lambda block, _: kept.append(block) or kept[0].anchor,
-            ),
-        ]:
-            with self.subTest(text), self.assertRaisesRegex(error, text):
-                simulate(Scripted(visit))
+            (RuntimeError, "only during the call", use_first_block()),
+        ],
+    )
+    def test_misusing_a_block_raises_an_error(self, error, text, visit):
+        with pytest.raises(error, match=text):
+            simulate(Scripted(visit))
 
     def test_a_class_in_place_of_a_method_instance_is_rejected(self):
-        with self.assertRaisesRegex(TypeError, r"Pass Halfway\(\)"):
+        with pytest.raises(TypeError, match=r"Pass Halfway\(\)"):
             dpwa.simulate(resting, [Halfway])
 
 
-class Real(unittest.TestCase):
+class Pair:
+    """Two real workers in this process, which take turns."""
+
+    def __init__(self, exit_stack):
+        self.exit_stack = exit_stack
+
     def join(self, *methods):
         config = cluster(2, "timeout_ms: 60000\n")
         self.weights = numpy.zeros((2, 5000), numpy.float32)
@@ -194,7 +205,7 @@ class Real(unittest.TestCase):
             for i, method in enumerate(methods)
         ]
         for worker in self.workers:
-            self.addCleanup(worker.close)
+            self.exit_stack.callback(worker.close)
             worker.update_send()
 
     def train_until(self, condition):
@@ -204,53 +215,61 @@ class Real(unittest.TestCase):
                 worker.step()
             if condition():
                 return
-        self.fail("the condition was never true")
+        pytest.fail("the condition was never true")
 
-    def test_two_workers_average_and_merge(self):
-        self.join(Halfway(), Halfway())
-        self.train_until(lambda: self.weights[1].min() > 0.01)
 
-        self.assertEqual(
-            ["Halfway"] * 2, [worker.status()["decisions"]["method"] for worker in self.workers]
-        )
-        together(*(worker.final_merge for worker in self.workers))
-        self.assertEqual(*self.weights.tolist())
+@pytest.fixture
+def pair(exit_stack):
+    return Pair(exit_stack)
 
-    def test_a_name_replaces_the_method_of_the_configuration(self):
-        self.join("gosgd", "gosgd")
-        self.train_until(lambda: self.weights[1].min() > 0)
 
-        self.assertEqual("gosgd", self.workers[0].status()["decisions"]["method"])
-        with self.assertRaisesRegex(dpwa.ConfigurationError, "ad-psgd"):
+class TestReal:
+    def test_two_workers_average_and_merge(self, pair):
+        pair.join(Halfway(), Halfway())
+        pair.train_until(lambda: pair.weights[1].min() > 0.01)
+
+        assert [worker.status()["decisions"]["method"] for worker in pair.workers] == [
+            "Halfway"
+        ] * 2
+        together(*(worker.final_merge for worker in pair.workers))
+        first, second = pair.weights.tolist()
+        assert first == second
+
+    def test_a_name_replaces_the_method_of_the_configuration(self, pair):
+        pair.join("gosgd", "gosgd")
+        pair.train_until(lambda: pair.weights[1].min() > 0)
+
+        assert pair.workers[0].status()["decisions"]["method"] == "gosgd"
+        with pytest.raises(dpwa.ConfigurationError, match="ad-psgd"):
             DpwaNumpyAdapter(numpy.zeros(1), "w1", cluster(1, ""), method="gossip")
 
-    def test_an_exception_reaches_the_loop_with_its_traceback(self):
-        for method in (
-            Scripted(my_mistake),
-            Scripted(lambda block, _: block.send_to_all(b""), my_mistake),
-        ):
-            self.join(Scripted(lambda block, _: block.send_to_all(b"")), method)
-            try:
-                self.train_until(lambda: False)
-            except LookupError as error:
-                self.assertEqual("my_mistake", traceback.extract_tb(error.__traceback__)[-1].name)
+    @pytest.mark.parametrize(
+        "method",
+        [Scripted(my_mistake), Scripted(lambda block, _: block.send_to_all(b""), my_mistake)],
+    )
+    def test_an_exception_reaches_the_loop_with_its_traceback(self, pair, method):
+        pair.join(Scripted(lambda block, _: block.send_to_all(b"")), method)
+        with pytest.raises(LookupError) as caught:
+            pair.train_until(lambda: False)
+        assert traceback.extract_tb(caught.tb)[-1].name == "my_mistake"
 
-            # The model is not lost.
-            together(*(worker.final_merge for worker in self.workers))
-            self.assertEqual(*self.weights.tolist())
+        # The model is not lost.
+        together(*(worker.final_merge for worker in pair.workers))
+        first, second = pair.weights.tolist()
+        assert first == second
 
-    def test_a_method_mismatch_between_workers_is_reported(self):
-        for other, name in (Scripted(), "Scripted"), (None, "ad-psgd"):
-            with Warnings() as warnings:
-                self.join(Halfway(), other)
-                texts = [
-                    f"uses the method {name}, but this worker uses Halfway",
-                    f"uses the method Halfway, but this worker uses {name}",
-                ]
-                self.train_until(lambda: all(text in "".join(warnings) for text in texts))
-            self.assertEqual({0}, set(self.weights[1]))
+    @pytest.mark.parametrize(("other", "name"), [(Scripted(), "Scripted"), (None, "ad-psgd")])
+    def test_a_method_mismatch_between_workers_is_reported(self, pair, other, name):
+        with Warnings() as warnings:
+            pair.join(Halfway(), other)
+            texts = [
+                f"uses the method {name}, but this worker uses Halfway",
+                f"uses the method Halfway, but this worker uses {name}",
+            ]
+            pair.train_until(lambda: all(text in "".join(warnings) for text in texts))
+        assert set(pair.weights[1]) == {0}
 
-    def test_a_worker_can_be_collected_inside_its_method(self):
+    def test_a_worker_can_be_collected_inside_its_method(self, pair):
         config = cluster(2, "")
         workers = []
 
@@ -265,7 +284,7 @@ class Real(unittest.TestCase):
         with DpwaNumpyAdapter(
             numpy.zeros(3), "w2", config, method=Scripted(lambda block, _: block.send_to_all(b""))
         ) as sender:
-            self.workers = [sender]
-            self.weights = numpy.zeros(1)
+            pair.workers = [sender]
+            pair.weights = numpy.zeros(1)
             sender.update_send()
-            self.train_until(lambda: not workers and sender.step().outcome == "no_peer")
+            pair.train_until(lambda: not workers and sender.step().outcome == "no_peer")

@@ -7,15 +7,17 @@ import dataclasses
 import inspect
 import pkgutil
 import re
-import unittest
-from pathlib import Path
 
+import pytest
 import torch
-from teams import needs
 
 import dpwa
+from tests.support.paths import REPOSITORY
+from tests.support.skips import needs
 
-INDEX = Path(__file__).resolve().parents[2] / "docs" / "reference/python-api.md"
+pytestmark = needs("transformers", "lightning")
+
+INDEX = REPOSITORY / "docs" / "reference/python-api.md"
 
 # The members that each class adds to its base class.
 MEMBERS = {
@@ -83,32 +85,30 @@ def members_of(kind):
     return sorted(public({*names, *fields}))
 
 
-@needs("transformers", "lightning")
-class PublicApi(unittest.TestCase):
-    def test_the_package_and_its_index_list_the_same_names(self):
-        names = {*MEMBERS, *PARAMETERS}
-        self.assertEqual(
-            names, set(re.findall(r"^\| `dpwa\.([\w.]+)`", INDEX.read_text("utf-8"), re.MULTILINE))
-        )
-        self.assertEqual({name for name in names if "." not in name}, set(dpwa.__all__))
+def test_the_package_and_its_index_list_the_same_names():
+    names = {*MEMBERS, *PARAMETERS}
+    assert set(re.findall(r"^\| `dpwa\.([\w.]+)`", INDEX.read_text("utf-8"), re.MULTILINE)) == names
+    assert set(dpwa.__all__) == {name for name in names if "." not in name}
 
-    def test_each_class_has_only_the_listed_members(self):
-        for name, members in MEMBERS.items():
-            kind = pkgutil.resolve_name(f"dpwa.{name}")
-            internal = INTERNAL.get(name, [])
-            self.assertEqual(sorted(members.split() + internal), members_of(kind), name)
-            for member in internal:
-                self.assertIn(":meta private:", getattr(kind, member).__doc__)
 
-    def test_each_function_has_only_the_listed_parameters(self):
-        for name, parameters in PARAMETERS.items():
-            self.assertEqual(
-                parameters.split(),
-                public(inspect.signature(pkgutil.resolve_name(f"dpwa.{name}")).parameters),
-                name,
-            )
+@pytest.mark.parametrize(("name", "members"), MEMBERS.items(), ids=list(MEMBERS))
+def test_each_class_has_only_the_listed_members(name, members):
+    kind = pkgutil.resolve_name(f"dpwa.{name}")
+    internal = INTERNAL.get(name, [])
+    assert members_of(kind) == sorted(members.split() + internal), name
+    for member in internal:
+        assert ":meta private:" in getattr(kind, member).__doc__
 
-    def test_join_rejects_a_misspelled_option(self):
-        net = torch.nn.Linear(1, 1)
-        with self.assertRaisesRegex(TypeError, "unexpected keyword argument 'exlude'"):
-            dpwa.join(net, torch.optim.SGD(net.parameters(), 1), [1], epochs=1, exlude=["bias"])
+
+@pytest.mark.parametrize(("name", "parameters"), PARAMETERS.items(), ids=list(PARAMETERS))
+def test_each_function_has_only_the_listed_parameters(name, parameters):
+    assert (
+        public(inspect.signature(pkgutil.resolve_name(f"dpwa.{name}")).parameters)
+        == parameters.split()
+    ), name
+
+
+def test_join_rejects_a_misspelled_option():
+    net = torch.nn.Linear(1, 1)
+    with pytest.raises(TypeError, match="unexpected keyword argument 'exlude'"):
+        dpwa.join(net, torch.optim.SGD(net.parameters(), 1), [1], epochs=1, exlude=["bias"])

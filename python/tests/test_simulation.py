@@ -6,34 +6,17 @@ All of it runs in virtual time.
 import math
 import random
 import signal
-import unittest
 
 import numpy
+import pytest
 import torch
-from devices import DEVICE
 from torch import nn
 
 import dpwa
+from tests.support.devices import DEVICE
+from tests.support.quadratic import quadratic, square
 
 METHODS = ["auto", "ad-psgd", "sparse", "gosgd", "dpwa", "all-reduce", "alone"]
-
-
-def quadratic(worker):
-    """A noisy quadratic with the optimum 0.
-
-    The ranks start from different weights, which the simulation must replace.
-    """
-    weights = numpy.full(5000, 1.0 + worker.rank, numpy.float32)
-
-    def step():
-        weights[:] -= 0.1 * (weights + numpy.random.standard_normal(weights.size))
-        return square(weights)
-
-    return weights, step
-
-
-def square(weights):
-    return numpy.square(weights).mean()
 
 
 def classifier(worker, dtype=torch.float32):
@@ -65,26 +48,23 @@ def unfreezing(net):
     return net, lambda: net.weight.requires_grad_().sum()
 
 
-class Curves(unittest.TestCase):
+class TestCurves:
     def test_every_method_starts_from_the_same_weights_and_ends_with_one_model(self):
         curves = dpwa.simulate(quadratic, METHODS, duration=10, points=10, evaluate=square)
 
-        self.assertEqual(METHODS, list(curves))
+        assert list(curves) == METHODS
         for name, curve in curves.items():
-            self.assertEqual(list(range(11)), curve.time)
-            self.assertEqual(
-                (0, 1, 0), (curve.steps[0], curve.evaluation[0], curve.consensus_distance[0])
-            )
-            self.assertEqual(
-                (0, square(curve.model)), (curve.merged.consensus_distance, curve.merged.evaluation)
-            )
+            assert curve.time == list(range(11))
+            assert curve.steps[0] == 0
+            assert curve.evaluation[0] == 1
+            assert curve.consensus_distance[0] == 0
+            assert curve.merged.consensus_distance == 0
+            assert curve.merged.evaluation == square(curve.model)
             if name != "alone":
                 # Sparse gossip adds up the noise that it has published, and the merge averages only
                 # the rest.
                 bound = 0.85 if name in ("sparse", "auto") else 0.7
-                self.assertLess(
-                    curve.merged.evaluation, bound * curves["alone"].merged.evaluation, name
-                )
+                assert curve.merged.evaluation < bound * curves["alone"].merged.evaluation, name
 
     def test_the_same_seed_gives_the_same_curves_and_the_script_keeps_its_random_numbers(self):
         def run(seed):
@@ -108,10 +88,10 @@ class Curves(unittest.TestCase):
 
         before = states()
         first = run(1)
-        self.assertEqual(before, states())
+        assert states() == before
         torch.manual_seed(99)
-        self.assertEqual(first, run(1))
-        self.assertNotEqual(first, run(2))
+        assert run(1) == first
+        assert run(2) != first
 
     def test_an_evaluation_that_draws_random_numbers_does_not_change_the_training(self):
         few, many = (
@@ -125,26 +105,24 @@ class Curves(unittest.TestCase):
             for points in (1, 5)
         )
 
-        self.assertEqual(few.model.tolist(), many.model.tolist())
+        assert many.model.tolist() == few.model.tolist()
 
-    def test_modules_of_any_dtype_learn_and_average_their_statistics(self):
-        for dtype in torch.float32, torch.bfloat16:
-            nets = []
+    @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])
+    def test_modules_of_any_dtype_learn_and_average_their_statistics(self, dtype):
+        nets = []
 
-            def create(worker):
-                nets.append(classifier(worker, dtype))
-                return nets[-1]
+        def create(worker):
+            nets.append(classifier(worker, dtype))
+            return nets[-1]
 
-            curves = dpwa.simulate(create, ["sparse"], workers=2, duration=10, evaluate=loss_of)
-            curve = curves["sparse"]
+        curves = dpwa.simulate(create, ["sparse"], workers=2, duration=10, evaluate=loss_of)
+        curve = curves["sparse"]
 
-            self.assertLess(curve.merged.evaluation, curve.evaluation[0] / 2)
-            self.assertEqual(
-                *(
-                    [net[1].running_var.tolist(), net[0].weight.tolist(), net.training]
-                    for net, _ in nets
-                )
-            )
+        assert curve.merged.evaluation < curve.evaluation[0] / 2
+        first, second = (
+            [net[1].running_var.tolist(), net[0].weight.tolist(), net.training] for net, _ in nets
+        )
+        assert first == second
 
     def test_frozen_weights_are_equal_in_all_workers(self):
         nets = []
@@ -159,10 +137,10 @@ class Curves(unittest.TestCase):
             outages=[(1, 0, 0.5)],
         )
 
-        self.assertEqual([nets[0][0].weight.tolist()] * 6, [net[0].weight.tolist() for net in nets])
+        assert [net[0].weight.tolist() for net in nets] == [nets[0][0].weight.tolist()] * 6
 
 
-class Machines(unittest.TestCase):
+class TestMachines:
     def test_a_straggler_slows_only_an_all_reduce_down(self):
         curves = dpwa.simulate(
             quadratic, ["sparse", "all-reduce", "alone"], duration=20, speeds=[0.25], latency=0
@@ -178,30 +156,33 @@ class Machines(unittest.TestCase):
             for bandwidth in (0.2, None)
         )
 
-        self.assertTrue(
-            0 < curve.bytes_sent[-1] <= 4 * 30 * 25_000 < unlimited.bytes_sent[-1],
-            (curve, unlimited),
+        assert 0 < curve.bytes_sent[-1] <= 4 * 30 * 25_000 < unlimited.bytes_sent[-1], (
+            curve,
+            unlimited,
         )
-        self.assertGreater(curve.steps[-1], 1180)
+        assert curve.steps[-1] > 1180
 
-    def test_a_worker_takes_no_step_in_its_outage_and_returns_with_the_model_of_its_peers(self):
-        for method in "sparse", "ad-psgd", "all-reduce":
-            steps = []
+    @pytest.mark.parametrize("method", ["sparse", "ad-psgd", "all-reduce"])
+    def test_a_worker_takes_no_step_in_its_outage_and_returns_with_the_model_of_its_peers(
+        self, method
+    ):
+        steps = []
 
-            def create(worker):
-                weights, step = quadratic(worker)
-                return (
-                    weights,
-                    lambda: (
-                        steps.append((worker.rank, 60 * worker.progress, square(weights))) or step()
-                    ),
-                )
+        def create(worker):
+            weights, step = quadratic(worker)
+            return (
+                weights,
+                lambda: (
+                    steps.append((worker.rank, 60 * worker.progress, square(weights))) or step()
+                ),
+            )
 
-            dpwa.simulate(create, [method], workers=3, outages=[(0, 0, 30), (1, 40, None)])
+        dpwa.simulate(create, [method], workers=3, outages=[(0, 0, 30), (1, 40, None)])
 
-            _, joined, loss = next(step for step in steps if step[0] == 0)
-            self.assertTrue(30 < joined < 32 and loss < 0.1, (method, joined, loss))
-            self.assertAlmostEqual(40, max(time for rank, time, _ in steps if rank == 1), delta=0.2)
+        _, joined, loss = next(step for step in steps if step[0] == 0)
+        assert 30 < joined < 32, (method, joined, loss)
+        assert loss < 0.1, (method, joined, loss)
+        assert max(time for rank, time, _ in steps if rank == 1) == pytest.approx(40, abs=0.2)
 
     def test_a_worker_that_wakes_up_does_not_set_the_model_back(self):
         def create(_):
@@ -223,12 +204,13 @@ class Machines(unittest.TestCase):
             for config in (None, "exchange_every: 10")
         )
 
-        self.assertLess(rare.bytes_sent[-1], usual.bytes_sent[-1] / 4)
+        assert rare.bytes_sent[-1] < usual.bytes_sent[-1] / 4
 
 
-class Mistakes(unittest.TestCase):
-    def test_invalid_arguments_are_rejected(self):
-        for error, text, options in [
+class TestMistakes:
+    @pytest.mark.parametrize(
+        ("error", "text", "options"),
+        [
             (ValueError, "Unknown method 'ddp'", dict(methods=["sparse", "ddp"])),
             (ValueError, "Two methods", dict(methods=["sparse", "sparse"])),
             (ValueError, "must be positive", dict(duration=math.nan)),
@@ -258,23 +240,26 @@ class Mistakes(unittest.TestCase):
                 "differs",
                 dict(create_worker=lambda worker: (nn.Linear(1, 1 + worker.rank), float)),
             ),
-        ]:
-            with self.subTest(text), self.assertRaisesRegex(error, text):
-                dpwa.simulate(**{"create_worker": quadratic, "methods": ["sparse"], **options})
+        ],
+    )
+    def test_invalid_arguments_are_rejected(self, error, text, options):
+        with pytest.raises(error, match=text):
+            dpwa.simulate(**{"create_worker": quadratic, "methods": ["sparse"], **options})
 
-    def test_an_exception_or_an_interrupt_in_a_step_ends_the_simulation_at_once(self):
-        for error, fail in (
+    @pytest.mark.parametrize(
+        ("error", "fail"),
+        [
             (ZeroDivisionError, lambda: 1 / 0),
             (KeyboardInterrupt, lambda: signal.raise_signal(signal.SIGINT)),
-        ):
-            self.addCleanup(
-                signal.signal,
-                signal.SIGINT,
-                signal.signal(signal.SIGINT, signal.default_int_handler),
-            )
-            steps = []
-            with self.assertRaises(error):
-                dpwa.simulate(
-                    lambda _: (numpy.zeros(3), lambda: steps.append(1) or fail()), ["sparse"]
-                )
-            self.assertEqual([1], steps)
+        ],
+    )
+    def test_an_exception_or_an_interrupt_in_a_step_ends_the_simulation_at_once(
+        self, exit_stack, error, fail
+    ):
+        exit_stack.callback(
+            signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler)
+        )
+        steps = []
+        with pytest.raises(error):
+            dpwa.simulate(lambda _: (numpy.zeros(3), lambda: steps.append(1) or fail()), ["sparse"])
+        assert steps == [1]

@@ -3,7 +3,7 @@ using Dpwa.Cli.Tests.Support;
 
 namespace Dpwa.Cli.Tests.Commands;
 
-/// <summary>A shell script stands in for Python. python/tests/selftest_runs.py runs the real self-test.</summary>
+/// <summary>A shell script stands in for Python. python/tests/selftest runs the real self-test.</summary>
 [UnsupportedOSPlatform("windows")]
 public sealed class SelfTestTests : CommandTest
 {

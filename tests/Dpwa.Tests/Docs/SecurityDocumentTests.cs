@@ -65,8 +65,9 @@ public sealed partial class SecurityDocumentTests
         string[] parts = name.Split('.');
         if (parts[0].StartsWith("test_", StringComparison.Ordinal))
         {
-            string module = File.ReadAllText(Configs.RepositoryFile($"python/tests/{parts[0]}.py"));
-            return module.Contains($"def {parts[1]}(", StringComparison.Ordinal);
+            return Directory
+                .EnumerateFiles(Configs.RepositoryFile("python/tests"), $"{parts[0]}.py", SearchOption.AllDirectories)
+                .Any(module => File.ReadAllText(module).Contains($"def {parts[1]}(", StringComparison.Ordinal));
         }
 
         if (!Sources.TryGetValue(parts[0], out string? source))

@@ -2,7 +2,7 @@
 
 A framework may rename them in any release. An override would then never be called, and an
 assignment would have no effect, so ``require_members`` checks them before the first step.
-``tests/test_private_members.py`` fails if the sources use one that is not here.
+``test_private_members.py`` fails if the sources use one that is not here.
 """
 
 from __future__ import annotations

@@ -1,0 +1,100 @@
+"""A Trainer that runs inside another one, as a linear probe in a callback does."""
+
+import collections
+import json
+import re
+
+import pytest
+from torch.utils.data import DataLoader
+
+import dpwa
+from tests.support.paths import PROGRAMS
+from tests.support.programs import unchanged
+from tests.support.scripts import NUMBERS, module_of, trainer_of
+from tests.support.skips import needs
+from tests.support.waiting import TIMEOUT
+from tests.support.workspace import weights_in
+
+pytestmark = [pytest.mark.versions, needs("transformers", "accelerate", "lightning")]
+
+PROGRAM = str(PROGRAMS / "probes.py")
+FINAL_FILES = {"lightning": "out/final.ckpt", "trainer": "out/model.safetensors"}
+
+
+def assert_probes_are_left_alone(workspace, framework, *options):
+    run = workspace.launch_python(PROGRAM, framework, *options)
+
+    assert run.returncode == 0, run.stdout
+    probes = collections.Counter()
+    for file in workspace.folder.glob("probes-*"):
+        for place, *steps in map(json.loads, file.read_text().splitlines()):
+            assert steps == [4, 4]
+            probes[place] += 1
+    returning = 2 if options else 1
+    assert probes == {"start": 2, "early": 2, "w2": 1, "end": returning}
+
+    read = collections.Counter(
+        int(word)
+        for file in workspace.folder.glob("samples-*")
+        for word in file.read_text().split()
+    )
+    assert min(read[one] for one in range(unchanged.SAMPLES)) == unchanged.EPOCHS
+    assert read.total() < 1.5 * unchanged.EPOCHS * unchanged.SAMPLES
+    results = [json.loads(file.read_text()) for file in workspace.folder.glob("result-*")]
+    assert results == [weights_in(workspace.folder / FINAL_FILES[framework])] * returning
+
+
+@pytest.mark.slow
+def test_probes_inside_an_unchanged_lightning_program_train_locally(workspace):
+    assert_probes_are_left_alone(workspace, "lightning")
+
+
+@pytest.mark.slow
+def test_probes_inside_an_unchanged_trainer_train_locally(workspace):
+    assert_probes_are_left_alone(workspace, "trainer")
+
+
+@pytest.mark.slow
+def test_probes_inside_a_trainer_with_dpwas_strategy_train_locally(workspace):
+    assert_probes_are_left_alone(workspace, "lightning", "--explicit")
+
+
+@pytest.mark.slow
+def test_probes_inside_a_prepared_trainer_train_locally(workspace):
+    assert_probes_are_left_alone(workspace, "trainer", "--explicit")
+
+
+def test_a_nested_trainer_cannot_be_a_worker_or_change_the_main_process(workspace):
+    results = workspace.team(2).run(nest_in_lightning, None, None)
+
+    for errors, outcome, _ in results:
+        assert re.search("inside another Trainer.*without DpwaStrategy", errors[0])
+        assert re.search("inside another Trainer.*without prepare_trainer", errors[1])
+        assert outcome == "completed"
+    assert [is_main for *_, is_main in results] == [True, False]
+    workspace.assert_read(epochs=1)
+
+
+def nest_in_lightning(me, _):
+    """Returns the errors of two nested workers, the outcome, and whether rank_zero_only passes."""
+    import lightning
+    from lightning.pytorch.utilities import rank_zero_only
+
+    errors = []
+    passes = []
+
+    class Nest(lightning.Callback):
+        def on_fit_start(self, *_):
+            inner_module, inner = module_of(me, enable_checkpointing=False)
+            for train in (lambda: inner.fit(inner_module, NUMBERS), trainer_of(me).train):
+                try:
+                    train()
+                except dpwa.ConfigurationError as error:
+                    errors.append(str(error))
+            lightning.Trainer(accelerator="cpu", strategy="ddp", devices=1)
+            passes.append(rank_zero_only.rank == 0)
+
+    module, trainer = module_of(me, enable_checkpointing=False, callbacks=[Nest()])
+    type(module).on_train_start = lambda _: me.barrier.wait(TIMEOUT)
+    trainer.fit(module, DataLoader(NUMBERS, 8))
+    return errors, trainer.strategy.training.summary.outcome, passes[0]

@@ -1,0 +1,115 @@
+"""A worker that joins a running experiment is compared with it."""
+
+import itertools
+import os
+import re
+import types
+import zipfile
+
+import pytest
+import torch
+from torch import nn
+from torch.utils.data import DataLoader
+
+import dpwa
+from dpwa._data.hashes import fields_of
+from tests.support.logs import heard
+from tests.support.skips import needs
+from tests.support.waiting import TIMEOUT, until
+
+pytestmark = [pytest.mark.versions, needs()]
+
+
+def test_a_newcomer_is_refused_by_name_unless_only_its_machine_or_its_data_differ(
+    outages, tmp_path
+):
+    team = outages.relay(tmp_path)
+    team.start(0, enter, {"stays": True})
+    outages.await_workers(team, (tmp_path / "trained").exists)
+    for change, verdict in [
+        ({"seed": 2}, "refused.*its frozen weights \\(base.weight.*--run NAME.*--continue-anyway"),
+        ({"lr": 0.02}, "refused.*its learning rate \\(0.02 instead of 0.01"),
+        ({"weight_decay": 0.1, "batch": 4}, "refused.*its weight decay"),
+        ({"lr": 0.02, "batch": 16}, "^PeerHasOtherSettings.*its learning rate"),
+        ({"seed": 2, "resumes": True}, "refused.*its frozen weights"),
+        ({"batch": 4, "dtype": torch.bfloat16, "folder": "/mnt/b"}, "^$"),
+        ({"levels": 127}, "^$"),
+        ({"levels": 7}, "^$"),
+        ({"folder": "/mnt/b"}, "^$"),
+        ({"shift": 1}, "^DividesOtherData.*chat template.*PYTHONHASHSEED"),
+    ]:
+        team.start(1, enter, change)
+        error, warnings = team.result(1)
+        team.processes[1].join(TIMEOUT)
+        assert re.search(
+            verdict,
+            error
+            or "".join(
+                re.findall(
+                    "(?:ContinuesOtherExperiment|PeerHasOtherSettings|DividesOtherData).*", warnings
+                )
+            ),
+        )
+    assert team.processes[0].is_alive()
+
+
+def test_a_checkpoint_alone_tells_that_the_data_have_changed(outages, tmp_path):
+    team = outages.team(2)
+    team.start(0, enter, {"stays": True})
+    outages.await_workers(team, (tmp_path / "trained").exists)
+    until(lambda: zipfile.is_zipfile(tmp_path / "trained"))
+    team.processes[0].kill()
+    team.start(1, enter, {"scale": 2, "resumes": True})
+    error, warnings = team.result(1)
+    assert error is None
+    assert re.search("DividesOtherData.*an earlier worker", warnings)
+
+
+@pytest.mark.parametrize("kind", [dict, types.SimpleNamespace])
+def test_samples_with_other_numbers_of_tokens_have_the_same_fields_and_so_are_compared(kind):
+    short = fields_of(kind(input_ids=[1, 2]))
+    long = fields_of(kind(input_ids=[1, 2, 3]))
+    assert long.keys() == short.keys()
+    assert long != short
+
+
+@heard
+def enter(me, change):
+    class Augmented(list):
+        def __getitem__(self, number):
+            return dict(
+                input=(torch.arange(64.0) * number).sin().to(dtype) * change.get("scale", 1),
+                noise=os.urandom(4),
+                label=(number + change.get("shift", 0)) % 4,
+                path=f"{change.get('folder', 'data')}/{number}.png",
+            )
+
+    torch.manual_seed(change.get("seed", 1))
+    dtype = change.get("dtype", torch.float32)
+    net = nn.ModuleDict(
+        dict(base=nn.Linear(64, 64).requires_grad_(False).to(dtype), head=nn.Linear(64, 4))
+    )
+    if levels := change.get("levels"):
+        net.base.weight.copy_((net.base.weight * 8 * levels).round() / 8 / levels)
+    optimizer = torch.optim.AdamW(
+        net.head.parameters(), change.get("lr", 0.01), weight_decay=change.get("weight_decay", 0)
+    )
+    if change.get("resumes"):
+        optimizer.load_state_dict(torch.load("trained"))
+    loader = dpwa.join(
+        net,
+        optimizer,
+        DataLoader(Augmented(range(800)), change.get("batch", 8), shuffle=True),
+        epochs=1,
+    )
+    try:
+        loader.training.begin()
+    except dpwa.ConfigurationError as error:
+        return f"refused: {error}"
+    if change.get("stays"):
+        for batch in itertools.islice(loader, 30):
+            net.head(batch["input"]).sum().backward()
+            optimizer.step()
+        torch.save(optimizer.state_dict(), "trained")
+        me.event.wait(TIMEOUT)
+    return None
