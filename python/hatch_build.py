@@ -244,6 +244,7 @@ def publish(project: str, title: str, cpu: str, instructions: str = "") -> Path:
     folder = BUILD / "compiled" / variant
     properties = {
         "DpwaAheadOfTime": "true",
+        "DpwaPythonPackage": str(PYTHON / "src" / "dpwa"),
         "DpwaRuntime": f"{SYSTEM}-{cpu}",
         "IlcInstructionSet": instructions,
         "NativeIntermediateOutputPath": f"{folder}/obj/",

@@ -26,7 +26,7 @@ def test_each_test_that_it_names_exists(page):
 
 def test_it_links_to_each_file_with_a_trick(page):
     root = PROJECT.parent
-    sources = [*MODULES.values(), *root.glob("src/**/*.py"), *root.glob("src/**/*.cs")]
+    sources = [*MODULES.values(), *root.glob("src/**/*.cs")]
     with_tricks = [
         path.relative_to(root).as_posix() for path in sources if b"Trick:" in path.read_bytes()
     ]

@@ -31,6 +31,7 @@ HARMLESS = {
     "_asdict": "the standard library",
     "_mod": "a part of a name",
     "_cuda_getDeviceCount": "exists only with CUDA, and is called by dpwa.init(), before any step",
+    "_engine_run_backward": "only watches for training outside the run, and is wrapped if it exists",
     "_is_flat_param": "marks FSDP1, which is not supported",
     "_fsdp_flattened": "marks FSDP1, which is not supported",
     "_base_optimizer": "one of several names under which other people's wrappers keep an optimizer",

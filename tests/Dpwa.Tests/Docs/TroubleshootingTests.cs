@@ -7,7 +7,7 @@ namespace Dpwa.Tests.Docs;
 public sealed partial class TroubleshootingTests
 {
     private static readonly string Sources =
-        Normalize(string.Join("\n", [.. Read("src", "*.cs"), .. Read("src", "*.py"), .. Read("python/src", "*.py")]));
+        Normalize(string.Join("\n", [.. Read("src", "*.cs"), .. Read("python/src", "*.py")]));
 
     [Fact]
     public void Every_message_of_the_page_exists_in_the_sources()

@@ -6,16 +6,16 @@ such as ``is_main_process`` to the run, and leave the ranks and world sizes as t
 
 Each framework has one module, which replaces only public members, for the rest of the process.
 They change what a script sees, and stop a trainer that has not joined the run. How a trainer trains
-is the subject of ``integrations``.
+is the subject of ``_integrations``.
 
 ``dpwa.init()`` calls :func:`patch_frameworks`. In a program that does not mention Dpwa,
-``integrations.auto`` calls :func:`patch_module`.
+``_integrations.auto`` calls :func:`patch_module`.
 """
 
 import sys
 
+from .._process.sitecustomize import AfterImport
 from . import accelerate, lightning, transformers, ultralytics
-from .imports import AfterImport
 
 # The patches that have not been applied yet, by the name of their module.
 _pending = {
@@ -42,9 +42,12 @@ def patch_module(name: str) -> None:
     patch(module)
 
 
+_finder = AfterImport(dict.fromkeys(_pending, lambda module: patch_module(module.__name__)))
+
+
 def patch_frameworks() -> None:
     """Patches the modules that are imported now, and the others as soon as they are."""
     for name in _pending.keys() & sys.modules.keys():
         patch_module(name)
-    if not any(isinstance(finder, AfterImport) for finder in sys.meta_path):
-        sys.meta_path.insert(0, AfterImport(set(_pending), patch_module))
+    if _finder not in sys.meta_path:
+        sys.meta_path.insert(0, _finder)

@@ -4,6 +4,7 @@ import os
 
 from .._native.engine import ConfigurationError
 from .._process import identity, nesting, notebook
+from .._process.sitecustomize import REQUIRE_JOIN
 from .._worker.core import has_training_worker
 
 NOT_JOINED = """\
@@ -24,7 +25,7 @@ def require_joined(remedy: str) -> None:
 
 def trains_outside_run() -> bool:
     """Returns whether an optimizer step now would be one that should have joined the run."""
-    if has_training_worker() or os.environ.get("DPWA_REQUIRE_JOIN") == "0":
+    if has_training_worker() or os.environ.get(REQUIRE_JOIN) == "0":
         return False
     if nesting.is_nested():
         return False  # the outer trainer may not have created its worker yet

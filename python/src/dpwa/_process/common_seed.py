@@ -8,18 +8,18 @@ training starts, the workers need different random numbers again.
 import os
 import sys
 
-SWITCH = "DPWA_COMMON_SEED"
+from .sitecustomize import COMMON_SEED
 
 
 def end() -> None:
     """Stops the seeding of modules that are imported later. The caller reseeds the others."""
     if "DPWA_NAME" in os.environ:
-        os.environ[SWITCH] = "0"
+        os.environ[COMMON_SEED] = "0"
 
 
 def diverge() -> None:
     """Reseeds at random each generator that the program has not seeded itself."""
-    if os.environ.get(SWITCH) == "0":
+    if os.environ.get(COMMON_SEED) == "0":
         return
     end()
     for module in map(sys.modules.get, ("random", "numpy.random")):

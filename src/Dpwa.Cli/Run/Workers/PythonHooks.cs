@@ -4,7 +4,7 @@ namespace Dpwa.Cli.Run.Workers;
 
 /// <summary>
 /// Makes the Python programs among the workers apply Dpwa's integrations by themselves, as <c>opentelemetry-instrument</c> does: through a
-/// <c>sitecustomize</c> module on their path, which their child processes inherit.
+/// <c>sitecustomize</c> module on their path, which their child processes inherit. Its source is a file of the Python package.
 /// </summary>
 internal static class PythonHooks
 {

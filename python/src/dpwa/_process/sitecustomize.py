@@ -1,7 +1,7 @@
 """Prepares a Python program that ``dpwa run`` starts, before its first line runs.
 
-The launcher puts this file on ``PYTHONPATH`` (see PythonHooks.cs), and Python imports a module of
-this name at startup. It has four jobs:
+The command embeds this file, and puts a copy on ``PYTHONPATH`` (see PythonHooks.cs). Python imports
+a module of this name at startup. It has four jobs:
 
 - ``seed_*`` give all workers the same random state, so that they build the same model.
 - ``patch`` lets the package dpwa turn a framework's Trainer into a worker.
@@ -10,7 +10,10 @@ this name at startup. It has four jobs:
 
 Every Python process that the worker starts runs this module too, perhaps without dpwa installed.
 It therefore imports only the standard library, and acts when the program itself imports a package.
+The rest of the package may import this module, which then does nothing by itself.
 """
+
+from __future__ import annotations
 
 import builtins
 import importlib.util
@@ -21,6 +24,14 @@ import re
 import sys
 import time
 import weakref
+from typing import TYPE_CHECKING, Any, Callable
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+    from importlib.machinery import ModuleSpec
+    from types import ModuleType
+
+    from torch import Tensor
 
 FRAMEWORKS = ("transformers", "lightning", "pytorch_lightning", "accelerate", "ultralytics")
 TRAINERS = (
@@ -40,6 +51,10 @@ PATCHED = (
 )
 ADAPTERS = ("dpwa.adapters.pytorch", "dpwa.adapters.numpy")
 LAUNCHERS = ("accelerate", "accelerate.commands.launch", "conda")
+
+# The environment variables that turn the common seed and the check for joining off, with a 0.
+COMMON_SEED = "DPWA_COMMON_SEED"
+REQUIRE_JOIN = "DPWA_REQUIRE_JOIN"
 
 # PyTorch's CPU generator ignores the high bits of a seed. This one thus gives the same numbers as
 # the 0 of dpwa.init(), but Dpwa can tell later that the program has not chosen it.
@@ -75,25 +90,26 @@ If these steps only prepare the training, set DPWA_REQUIRE_JOIN=0."""
 
 
 has_reported = False  # only the first step outside the run is reported
+after_import: dict[str, Callable[[ModuleType], None]] = {}  # by the name of the module
 
 
-def is_launcher():
+def is_launcher() -> bool:
     """Returns whether this process only starts the program, as ``accelerate launch`` does."""
     command = getattr(sys, "orig_argv", sys.argv)  # orig_argv exists from Python 3.10 on
     return any(os.path.basename(word) in LAUNCHERS for word in command[:3])
 
 
-def has_imported_any(names):
+def has_imported_any(names: Iterable[str]) -> bool:
     return any(name in sys.modules for name in names)
 
 
-def claim_common_seed():
+def claim_common_seed() -> bool:
     """Returns whether this process gets the common seed, and keeps it from its children if so.
 
     It is for the program's first process, or for each rank of torchrun. Their children, as in a
     pool, must not all draw the same numbers. They inherit a variable with their parent's ID.
     """
-    if is_launcher() or os.environ.get("DPWA_COMMON_SEED") == "0":
+    if is_launcher() or os.environ.get(COMMON_SEED) == "0":
         return False
     variable = "DPWA_SEEDED_RANK" if "TORCHELASTIC_RUN_ID" in os.environ else "DPWA_SEEDED_PROCESS"
     this_process = str(os.getpid())
@@ -101,19 +117,19 @@ def claim_common_seed():
     return seeded_process == this_process
 
 
-def seed_torch(torch):
-    """Seeds PyTorch, and leaves a mark for dpwa/_process/common_seed.py, which ends that seed."""
+def seed_torch(torch: ModuleType) -> None:
+    """Seeds PyTorch, and leaves a mark for ``common_seed``, which ends that seed."""
     is_claimed = claim_common_seed()
     if is_claimed:
         torch.manual_seed(TORCH_SEED)
-        torch._dpwa_common_seed = TORCH_SEED
+        vars(torch)["_dpwa_common_seed"] = TORCH_SEED
 
 
-def seed_random(module):
+def seed_random(module: ModuleType) -> None:
     """Seeds ``random`` or ``numpy.random``.
 
-    Trick: dpwa/_process/common_seed.py must know whether the program has since set its own seed.
-    These modules cannot tell, so their function ``seed`` is replaced with one that records it.
+    Trick: ``common_seed`` must know whether the program has since set its own seed. These
+    modules cannot tell, so their function ``seed`` is replaced with one that records it.
     """
     is_claimed = claim_common_seed()
     if not is_claimed:
@@ -121,18 +137,18 @@ def seed_random(module):
     original = module.seed
     original(0)
 
-    def seed_by_program(*arguments, **keywords):
-        seed_by_program.is_common = False
+    def seed_by_program(*arguments: Any, **keywords: Any) -> object:
+        vars(seed_by_program)["is_common"] = False
         return original(*arguments, **keywords)
 
-    seed_by_program.is_common = True
+    vars(seed_by_program)["is_common"] = True
     # Pickle finds a function by these two names.
     seed_by_program.__module__ = module.__name__
     seed_by_program.__qualname__ = "seed"
-    module.seed = seed_by_program
+    vars(module)["seed"] = seed_by_program
 
 
-def patch(module):
+def patch(module: ModuleType) -> None:
     """Hands a framework's module to the package dpwa."""
     # A program may import with importlib.import_module(), as Hydra does. That bypasses
     # hold_after_import, so this repeats the import in the way that a statement does it.
@@ -143,7 +159,7 @@ def patch(module):
         print(NOT_INSTALLED % sys.executable, file=sys.stderr)
 
 
-def watch_steps(module):
+def watch_steps(module: ModuleType) -> None:
     """Watches for training, until the program imports one of Dpwa's adapters.
 
     PyTorch's optimizers announce a step, even one without autograd. Any other shows in the weights.
@@ -154,11 +170,11 @@ def watch_steps(module):
         return
     hooks = [module.register_optimizer_step_pre_hook(report_step_outside_run), WeightWatch()]
 
-    def remove_hooks(_):
+    def remove_hooks(_: ModuleType) -> None:
         for hook in hooks:
             hook.remove()
 
-    AFTER_IMPORT.update(dict.fromkeys(ADAPTERS, remove_hooks))
+    after_import.update(dict.fromkeys(ADAPTERS, remove_hooks))
 
 
 class WeightWatch:
@@ -176,27 +192,28 @@ class WeightWatch:
     CHANGES_OF_TRAINING = 4  # fewer may come from loading or initializing weights
     SAMPLED_VALUES = 256
 
-    def __init__(self):
+    def __init__(self) -> None:
         self.passes = 0
-        self.seen = {}  # by a weight's ID: a weak reference to it, its sample, and its changes
+        #: by a weight's ID: a weak reference to it, its sample, and its changes
+        self.seen: dict[int, tuple[weakref.ref[Tensor], list[float], int]] = {}
         self.autograd = importlib.import_module("torch.autograd")
-        self.run_backward = getattr(self.autograd, self.FUNCTION, None)
+        self.run_backward: Any = getattr(self.autograd, self.FUNCTION, None)
         if self.run_backward:
             setattr(self.autograd, self.FUNCTION, self.on_backward)
 
-    def remove(self):
+    def remove(self) -> None:
         self.seen.clear()
         if getattr(self.autograd, self.FUNCTION, None) == self.on_backward:
             setattr(self.autograd, self.FUNCTION, self.run_backward)
 
-    def on_backward(self, outputs, *arguments, **keywords):
+    def on_backward(self, outputs: Iterable[object], *arguments: Any, **keywords: Any) -> object:
         check = self.check
         if "torch._dynamo" in sys.modules:  # torch.compile must not trace it
             check = sys.modules["torch"].compiler.disable(check)
         check(outputs)
         return self.run_backward(outputs, *arguments, **keywords)
 
-    def check(self, outputs):
+    def check(self, outputs: Iterable[object]) -> None:
         self.passes += 1
         if self.passes % self.PASSES_PER_CHECK or not is_join_required():
             return
@@ -211,7 +228,7 @@ class WeightWatch:
         if max(changes, default=0) >= self.CHANGES_OF_TRAINING:
             report_step_outside_run()
 
-    def count_changes(self, weight):
+    def count_changes(self, weight: Tensor) -> int:
         stride = weight.numel() // self.SAMPLED_VALUES + 1
         sample = weight.detach().reshape(-1)[::stride].tolist()
         reference, last_sample, changes = self.seen.get(id(weight), (None, None, 0))
@@ -223,7 +240,7 @@ class WeightWatch:
         return changes
 
 
-def weights_behind(outputs):
+def weights_behind(outputs: Iterable[object]) -> list[Tensor]:
     """Returns the parameters in the graph of some tensors, or its other leaves if it has none.
 
     Beside parameters, a plain tensor is an input, which an adversarial attack may change.
@@ -245,11 +262,11 @@ def weights_behind(outputs):
     return parameters or [leaf for leaf in leaves if type(leaf) is torch.Tensor]
 
 
-def is_join_required():
-    return not has_reported and os.environ.get("DPWA_REQUIRE_JOIN") != "0"
+def is_join_required() -> bool:
+    return not has_reported and os.environ.get(REQUIRE_JOIN) != "0"
 
 
-def may_join_later():
+def may_join_later() -> bool:
     """Returns whether the program has imported a Trainer, or imports dpwa anywhere in its file."""
     if has_imported_any(TRAINERS):
         return True
@@ -261,7 +278,7 @@ def may_join_later():
     return imports_dpwa or hasattr(main, "dpwa")
 
 
-def report_step_outside_run(*_):
+def report_step_outside_run(*_: object) -> None:
     """Warns a program that may still join the run, and ends any other."""
     global has_reported
     if not is_join_required():
@@ -276,7 +293,7 @@ def report_step_outside_run(*_):
         sys.exit(NOT_JOINED)
 
 
-def hold_after_import(path):
+def hold_after_import(path: str) -> None:
     """Holds an unchanged program after its first import of a framework, while ``path`` exists.
 
     The workers thus do their slow imports in parallel, but only the first goes on to the data.
@@ -289,7 +306,13 @@ def hold_after_import(path):
     original = builtins.__import__
     is_armed = True
 
-    def import_and_wait(name, globals=None, locals=None, fromlist=(), level=0):
+    def import_and_wait(
+        name: str,
+        globals: Mapping[str, object] | None = None,
+        locals: Mapping[str, object] | None = None,
+        fromlist: Sequence[str] | None = (),
+        level: int = 0,
+    ) -> ModuleType:
         nonlocal is_armed
         package = name.partition(".")[0]
         is_awaited = level == 0 and package in (*FRAMEWORKS, "dpwa")
@@ -310,7 +333,7 @@ def hold_after_import(path):
     builtins.__import__ = import_and_wait
 
 
-def wait_until_deleted(path):
+def wait_until_deleted(path: str) -> None:
     if not os.path.exists(path):
         return
     print(WAITING, file=sys.stderr)
@@ -318,39 +341,42 @@ def wait_until_deleted(path):
         time.sleep(0.1)
 
 
-class Finder:
-    """Calls each function of ``AFTER_IMPORT`` directly after the import of its module.
+class AfterImport:
+    """A finder for ``sys.meta_path`` that calls an action directly after the import of its module.
 
-    Trick: it lets the other finders find the module, and wraps the method with which their loader
-    executes it. dpwa/_patches/imports.py does the same, but cannot be imported here.
+    Trick: Python has no hook for the end of an import. This finder lets the other finders find the
+    module, and then wraps the method with which their loader executes it.
     """
 
-    def find_spec(self, name, path=None, target=None):
+    def __init__(self, actions: dict[str, Callable[[ModuleType], None]]) -> None:
+        self._actions = actions
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         if name in sys.modules:
             return None
         # The search below asks this finder again, so the entry is removed for that time.
-        action = AFTER_IMPORT.pop(name, None)
+        action = self._actions.pop(name, None)
         if action is None:
             return None
         try:
             spec = importlib.util.find_spec(name)
         finally:
-            AFTER_IMPORT[name] = action
+            self._actions[name] = action
         if spec is None or spec.loader is None:
             return None
         execute = spec.loader.exec_module
 
-        def execute_and_act(module):
+        def execute_and_act(module: ModuleType) -> None:
             execute(module)
             # The modules of a zip archive share their loader, so others may get here too.
             if module.__name__ == name:
                 action(module)
 
-        spec.loader.exec_module = execute_and_act
+        spec.loader.exec_module = execute_and_act  # type: ignore[method-assign]
         return spec
 
 
-def import_hidden_module():
+def import_hidden_module() -> None:
     """Runs the ``sitecustomize`` of the user or of the system, if there is one.
 
     Python imports only the first module of this name on its path, which is this one. The other
@@ -368,14 +394,13 @@ def import_hidden_module():
         sys.modules.setdefault(__name__, own)
 
 
-AFTER_IMPORT = {
-    "numpy.random": seed_random,
-    "torch": seed_torch,
-    "torch.optim.optimizer": watch_steps,
-    **dict.fromkeys(PATCHED, patch),
-}
+if __name__ == "sitecustomize":
+    after_import["numpy.random"] = seed_random
+    after_import["torch"] = seed_torch
+    after_import["torch.optim.optimizer"] = watch_steps
+    after_import.update(dict.fromkeys(PATCHED, patch))
 
-seed_random(random)
-hold_after_import(os.environ.get("DPWA_HOLD", ""))
-sys.meta_path.insert(0, Finder())
-import_hidden_module()
+    seed_random(random)
+    hold_after_import(os.environ.get("DPWA_HOLD", ""))
+    sys.meta_path.insert(0, AfterImport(after_import))
+    import_hidden_module()
