@@ -5,12 +5,14 @@ it.
 import csv
 import os
 from pathlib import Path
+from unittest import mock
 
 import pytest
 import torch
 from torch.utils.data import DataLoader
 
 from tests.support.handover import in_turn, take_over
+from tests.support.logs import heard
 from tests.support.scripts import NUMBERS, module_of
 from tests.support.skips import needs
 from tests.support.waiting import TIMEOUT
@@ -32,6 +34,14 @@ def test_a_replacement_continues_the_checkpoints_and_the_log_in_their_folder(wor
     assert [int(row["step"]) for row in rows] == list(range(19, 120, 20))
 
 
+@pytest.mark.slow
+def test_the_writer_warns_if_its_checkpoint_vanishes_from_a_path_with_a_tilde(workspace):
+    ((_, warnings),) = workspace.team(1, world_size=2, settings="timeout_ms: 200\n").run(
+        delete_checkpoints_in_home, None
+    )
+    assert "model.ckpt has vanished" in warnings
+
+
 def test_limited_epochs_are_read_fully_by_2_of_8_workers(workspace):
     workspace.team(2, world_size=8).run(fit_limited, None, None)
     assert set(workspace.samples()) == set(range(320))
@@ -46,6 +56,20 @@ def test_with_manual_optimization_2_of_8_workers_read_all_samples_and_count_the_
         == [(2, 2 * 2 * len(NUMBERS) // 8)] * 2
     )
     workspace.assert_read(len(NUMBERS), epochs=4)  # each of the two optimizers reads each batch
+
+
+@heard
+def delete_checkpoints_in_home(me, _):
+    from lightning.pytorch.callbacks import LambdaCallback
+
+    def save_and_delete(trainer, *_):
+        trainer.save_checkpoint("~/model.ckpt")
+        Path.home().joinpath("model.ckpt").unlink()
+        trainer.save_checkpoint("~/next.ckpt")
+
+    module, trainer = module_of(me, callbacks=[LambdaCallback(on_train_epoch_end=save_and_delete)])
+    with mock.patch.dict(os.environ, HOME=os.getcwd()):
+        trainer.fit(module, DataLoader(NUMBERS, 8))
 
 
 def fit_in_turn(me, _):
