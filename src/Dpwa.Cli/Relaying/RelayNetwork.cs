@@ -1,4 +1,5 @@
 using Dpwa.Cli.Run.Processes;
+using Dpwa.Relays;
 using Dpwa.Transport.Security;
 using Dpwa.Transport.Sockets;
 
@@ -16,14 +17,11 @@ internal static class RelayNetwork
     /// <summary>The connections for tools, launchers, and clients that have not authenticated yet.</summary>
     private const int BaseConnections = 1024;
 
-    /// <summary>Workers behind NAT have been measured at about three connections times the square of their number.</summary>
-    private const int ConnectionsPerSquare = 8;
-
     /// <summary>Raises the limit on open files as far as the system allows, and returns how many connections the relay may have.</summary>
     /// <remarks>A process without free descriptors cannot save its models, and aborts when the runtime needs one.</remarks>
     public static int ReserveConnections(int workers)
     {
-        long wanted = BaseConnections + (long)ConnectionsPerSquare * workers * workers;
+        long wanted = BaseConnections + CircuitBroker.MaxCalls(workers);
         long files = RaiseFileLimit(wanted + ReservedFiles);
         return (int)Math.Min(wanted, Math.Max(files - ReservedFiles, files / 2));
     }

@@ -24,7 +24,7 @@ internal sealed class RelayReport(RelayHost host, RelayLog log)
     private void ReportWorkers(HostedRun run, Dictionary<string, string> reported)
     {
         Relay relay = run.Relay;
-        Dictionary<string, string> connected = relay.CircuitBroker.Addresses;
+        Dictionary<string, string> connected = relay.CircuitBroker.Connected;
         foreach (string name in reported.Keys.Except(connected.Keys).ToList())
         {
             reported.Remove(name);

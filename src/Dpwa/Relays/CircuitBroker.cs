@@ -29,11 +29,8 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
     private readonly Lock _lock = new();
     private readonly Dictionary<ulong, Callee> _callees = [];
 
-    /// <summary>The names of the workers that are connected.</summary>
-    public string[] Connected => [.. Addresses.Keys];
-
-    /// <summary>The address from which each of them has connected.</summary>
-    public Dictionary<string, string> Addresses
+    /// <summary>The names of the workers that are connected, with the address from which each has connected.</summary>
+    public Dictionary<string, string> Connected
     {
         get
         {
@@ -66,6 +63,10 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
 
     /// <summary>A <see cref="PeerRelay"/> admits no workers, and tells the peer of a call itself.</summary>
     private bool IsPeerRelay => admission is null;
+
+    /// <summary>Returns the limit on the waiting calls and the circuits of a run's workers.</summary>
+    /// <remarks>Workers behind NAT have been measured at about three times the square of their number. A failed link leaves more.</remarks>
+    public static long MaxCalls(int workers) => 8L * workers * workers;
 
     /// <summary>Returns the timeout of a worker; null if it has not asked for its calls yet.</summary>
     public TimeSpan? TimeoutOf(ulong worker)

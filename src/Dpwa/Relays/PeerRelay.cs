@@ -18,9 +18,6 @@ internal sealed class PeerRelay(RpcEndpoint endpoint)
     /// <summary>The number of connected workers that a caller tries as its relay.</summary>
     private const int MaxCandidates = 3;
 
-    /// <summary>Two workers need a few circuits, and leave some behind if their link fails.</summary>
-    private const int MaxCallsPerPair = 8;
-
     private readonly CircuitBroker _broker = new(endpoint, admission: null);
     private readonly CallAcceptor _acceptor = new(endpoint);
 
@@ -66,8 +63,7 @@ internal sealed class PeerRelay(RpcEndpoint endpoint)
         int calls = Interlocked.Increment(ref _calls);
         try
         {
-            long worldSize = endpoint.Peers.WorkerCount;
-            if (calls > MaxCallsPerPair * worldSize * worldSize)
+            if (calls > CircuitBroker.MaxCalls(endpoint.Peers.WorkerCount))
             {
                 link.Refuse(RefusalReason.Busy);
                 return;

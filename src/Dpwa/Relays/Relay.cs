@@ -31,7 +31,7 @@ internal sealed class Relay : RankServer, IEndpointOwner
         _addresses = new(Endpoint, transport: Endpoint);
         _forwarder = new(Endpoint, (stream, broadcast) => ModelStore?.Hear(stream, broadcast));
         CircuitBroker = new(Endpoint, Admission);
-        Admission.Running = () => CircuitBroker.Connected;
+        Admission.Running = () => CircuitBroker.Connected.Keys;
         Admission.Saved = () => ModelStore?.Saved;
     }
 

@@ -64,7 +64,7 @@ public sealed class RelaySocketTests : IAsyncDisposable
     public async Task The_relay_forwards_nothing_without_the_key(bool encrypts)
     {
         Start("w1");
-        await Eventually.Is(() => _relay.CircuitBroker.Connected is ["w1"], "the worker is connected");
+        await Eventually.Is(() => _relay.CircuitBroker.Connected.Keys.ToArray() is ["w1"], "the worker is connected");
         WorkerIdentity? other = encrypts ? Identities.Of("w2", key: JoinToken.NewKey()) : null;
 
         // It trusts the relay, so that only the relay's check is tested.

@@ -77,7 +77,7 @@ internal sealed class HostedRun : IEndpointOwner
     public bool IsUnreadable => _state == ModelState.Unreadable;
 
     /// <summary>Whether the run goes on, and a machine holds a lease or has a worker that is connected.</summary>
-    public bool HasMachines => Relay.Admission.End is null && (Relay.Admission.IsLive || Relay.CircuitBroker.Connected.Length > 0);
+    public bool HasMachines => Relay.Admission.End is null && (Relay.Admission.IsLive || Relay.CircuitBroker.Connected.Count > 0);
 
     /// <summary>Whether closing the run would lose something, or repeat a load.</summary>
     public bool IsBusy => _state == ModelState.Loading || Relay.ModelStore is { HasUnsaved: true } || _endFile is { HasUnsaved: true };

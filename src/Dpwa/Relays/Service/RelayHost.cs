@@ -94,6 +94,7 @@ internal sealed class RelayHost : IEndpointOwner
     {
         foreach (HostedRun run in Runs)
             run.TrySaveEnd();
+        CloseDeleted();
 
         lock (_lock)
         {
@@ -102,7 +103,7 @@ internal sealed class RelayHost : IEndpointOwner
                 if (run.IsBusy || run.Relay.Endpoint.Connections.All().Length > 0)
                     run.UsedAt = Endpoint.Now;
                 bool isIdle = Endpoint.Now > run.UsedAt + Admission.LeaseTime;
-                if (isIdle && (_openRuns.Count > 1 || WasDeleted(run)))
+                if (isIdle && _openRuns.Count > 1)
                     Close(run);
             }
         }
@@ -123,11 +124,12 @@ internal sealed class RelayHost : IEndpointOwner
         // A run that is not open has no machines, so a question about them opens none.
         if (link.Message.Type == MessageType.RosterRequest)
             return Relays.FirstOrDefault(relay => relay.Endpoint.Cluster == link.Message.Envelope.Cluster)?.Endpoint;
+
+        // These two read the disk, so they must not hold the lock for which every new connection waits.
+        CloseDeleted();
+        string name = FindRun(link) ?? throw CloseFrames.Send(link.Duplex, CloseReason.NoSuchRun, "the relay has no run of this name");
         lock (_lock)
         {
-            foreach (HostedRun deleted in Runs.Where(WasDeleted))
-                Close(deleted);
-            string name = FindRun(link) ?? throw CloseFrames.Send(link.Duplex, CloseReason.NoSuchRun, "the relay has no run of this name");
             HostedRun run = _openRuns.GetOrAdd(name, Open, link);
             run.UsedAt = Endpoint.Now;
             return run.Relay.Endpoint;
@@ -150,8 +152,15 @@ internal sealed class RelayHost : IEndpointOwner
         return _openRuns.Keys.Append("").FirstOrDefault(IsAddressed) ?? Folder?.Runs.FirstOrDefault(IsAddressed);
     }
 
-    /// <summary>Returns true if the operator has deleted the files of a run that has no machines. Its name is then free again.</summary>
-    private bool WasDeleted(HostedRun run) => run is { HasHadFiles: true, HasMachines: false, IsBusy: false } && !Folder!.Has(run.Name);
+    /// <summary>Closes the runs without machines whose files the operator has deleted. Their names are then free again.</summary>
+    private void CloseDeleted()
+    {
+        foreach (HostedRun run in Runs)
+        {
+            if (run is { HasHadFiles: true, HasMachines: false, IsBusy: false } && !Folder!.Has(run.Name))
+                Close(run);
+        }
+    }
 
     /// <exception cref="TransportException">It is unknown whether the run has ended, and the client has been told so.</exception>
     private HostedRun Open(string name, Link client)
@@ -195,8 +204,13 @@ internal sealed class RelayHost : IEndpointOwner
 
     private void Close(HostedRun run)
     {
-        _openRuns.TryRemove(run.Name, out _);
-        run.Relay.Endpoint.IsClosing = true;
-        _bytesForwardedByClosedRuns += run.Relay.BytesForwarded;
+        lock (_lock)
+        {
+            // Another connection may have closed the run already, and opened a new one with its name.
+            if (!_openRuns.TryRemove(KeyValuePair.Create(run.Name, run)))
+                return;
+            run.Relay.Endpoint.IsClosing = true;
+            _bytesForwardedByClosedRuns += run.Relay.BytesForwarded;
+        }
     }
 }

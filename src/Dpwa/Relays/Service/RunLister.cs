@@ -91,7 +91,7 @@ internal static class RunLister
 
     private static void DescribeMachines(Schema.RunListing listing, HostedRun run)
     {
-        listing.Workers = run.Relay.CircuitBroker.Connected.Length;
+        listing.Workers = run.Relay.CircuitBroker.Connected.Count;
         if (run.Relay.Admission.End is { } end)
             listing.State = end.Action == RankAction.Complete ? Schema.RunState.Complete : Schema.RunState.Stopped;
         else if (run.HasMachines)
