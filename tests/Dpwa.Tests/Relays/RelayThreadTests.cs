@@ -26,6 +26,7 @@ public sealed class RelayThreadTests
     [Fact]
     public async Task Clients_that_stall_in_a_handshake_a_header_or_a_stream_hold_no_threads()
     {
+        using var rejected = new RejectedClients();
         await using var host = new SocketHost(Options, Identities.Member(Relay.Name), ThreadModel.Pooled);
         var relay = new Relay(Options, host);
         int port = DuplexPair.PortOf(host.Listen(new(Relay.Name, "127.0.0.1", 0), relay.Endpoint.Connections.AcceptedAsync)[0]);
@@ -51,7 +52,7 @@ public sealed class RelayThreadTests
         }
 
         await Eventually.Is(() => ThreadsOutsideOfPool() + BusyPoolThreads() < before + ClientsOfEachKind / 2, "no client holds a thread");
-        Assert.Equal(0, relay.Endpoint.RejectedClients);
+        Assert.Equal(0, rejected.Count);
         Assert.Equal(4 * ClientsOfEachKind, relay.Endpoint.Connections.All().Length);
         clients.ForEach(client => client.Dispose());
 

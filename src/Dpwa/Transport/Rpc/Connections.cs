@@ -286,7 +286,7 @@ internal sealed class Connections(RpcEndpoint endpoint) : IConnectionPool
         if (endpoint.Misdirected(link.Message.Envelope) is { } reason)
             return link.RefuseAsync(reason);
         Register(link);
-        if (link.Message.Type.IsUnknownRequest())
+        if (!link.Message.Type.IsRequest())
             return link.RefuseAsync(RefusalReason.Unsupported);
         return endpoint.Owner?.AnswerAsync(link) ?? link.RefuseAsync(RefusalReason.Unsupported);
     }

@@ -16,7 +16,6 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
     private readonly Lock _lock = new();
     private TimeSpan? _toldOfDuplicateName;
     private ulong _lastRequest;
-    private long _rejectedClients;
 
     public RpcEndpoint(
         WorkerAddress self, DpwaOptions options, PeerList workers, Random random, ulong incarnation, IHost host, WorkerLog log)
@@ -53,14 +52,8 @@ internal sealed class RpcEndpoint : WorkerContext, ITransport
 
     public IConnectionPool Pool => Connections;
 
-    /// <summary>The number of connections that have ended because the other side misbehaved or failed to authenticate.</summary>
-    public long RejectedClients => Interlocked.Read(ref _rejectedClients);
-
-    public void CountRejection(FailureKind kind)
-    {
-        Interlocked.Increment(ref _rejectedClients);
-        DpwaMeter.ClientRejected(Name, kind.ToString());
-    }
+    /// <summary>Counts a connection that has ended because the other side misbehaved or failed to authenticate.</summary>
+    public void CountRejection(FailureKind kind) => DpwaMeter.ClientRejected(Name, kind.ToString());
 
     public override bool TryRunInParallel(int count, Action<int> action) => Host.TryRunInParallel(count, action);
 

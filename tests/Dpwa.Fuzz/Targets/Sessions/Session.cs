@@ -68,7 +68,6 @@ internal sealed class Session
         _cluster.Run(Rest);
         int before = _peer.Calls;
 
-        // A worker that changes its method in one step opens its streams in the next.
         Step();
         Step();
 

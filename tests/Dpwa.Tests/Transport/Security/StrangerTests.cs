@@ -14,6 +14,7 @@ using Dpwa.Transport.Sockets;
 namespace Dpwa.Tests.Transport.Security;
 
 /// <summary>Tests what a client or a server without the key can cause with its handshake: a counted rejection, and nothing else.</summary>
+[Collection(NonParallelCollection.Name)]
 public sealed class StrangerTests : IAsyncDisposable
 {
     private const int Attempts = 5;
@@ -21,6 +22,7 @@ public sealed class StrangerTests : IAsyncDisposable
     private static readonly DpwaOptions Options = new() { Timeout = TimeSpan.FromSeconds(20), Discovery = new() { Gossip = 2 } };
 
     private readonly RecordingLogs _logs = new();
+    private readonly RejectedClients _rejected = new();
     private readonly List<SocketHost> _hosts = [];
 
     [Theory]
@@ -28,12 +30,12 @@ public sealed class StrangerTests : IAsyncDisposable
     [InlineData(ThreadModel.Pooled)]
     public async Task A_malformed_certificate_is_a_counted_rejection_that_is_logged_once(object threads)
     {
-        (RpcEndpoint server, int port) = Listen(Identities.Member(Relay.Name), (ThreadModel)threads);
+        int port = Listen(Identities.Member(Relay.Name), (ThreadModel)threads);
 
         for (int attempt = 0; attempt < Attempts; attempt++)
             await TryToConnectAsync(port, Malformed());
 
-        await Eventually.Is(() => server.RejectedClients == Attempts, "all are counted");
+        await Eventually.Is(() => _rejected.Count == Attempts, "all are counted");
         await _logs.Logged(nameof(LogMessages.ClientRejected));
         Assert.Equal(nameof(LogMessages.ClientRejected), Assert.Single(_logs.Lines).Event);
     }
@@ -43,7 +45,7 @@ public sealed class StrangerTests : IAsyncDisposable
     [InlineData(ThreadModel.Pooled)]
     public async Task A_client_that_hangs_up_in_its_handshake_is_counted_but_not_logged(object threads)
     {
-        (RpcEndpoint server, int port) = Listen(Identities.Member(Relay.Name), (ThreadModel)threads);
+        int port = Listen(Identities.Member(Relay.Name), (ThreadModel)threads);
 
         using (RawClient client = await RawClient.Connect(port))
         {
@@ -51,14 +53,14 @@ public sealed class StrangerTests : IAsyncDisposable
             await client.Exactly(1);
         }
 
-        await Eventually.Is(() => server.RejectedClients == 1, "it is counted");
+        await Eventually.Is(() => _rejected.Count == 1, "it is counted");
         Assert.Empty(_logs.Lines);
     }
 
     [Fact]
     public async Task A_server_with_a_malformed_certificate_fails_to_authenticate()
     {
-        (_, int port) = Listen(Malformed(), ThreadModel.Dedicated);
+        int port = Listen(Malformed(), ThreadModel.Dedicated);
         await using var client = new SocketHost(Options, Identities.Member("w1"));
 
         TransportException error =
@@ -77,12 +79,12 @@ public sealed class StrangerTests : IAsyncDisposable
             "w1",
             new X509AuthorityInformationAccessExtension(ocspUris: urls, caIssuersUris: urls),
             CertificateRevocationListBuilder.BuildCrlDistributionPointExtension(urls));
-        (RpcEndpoint server, int port) = Listen(Identities.Member(Relay.Name), ThreadModel.Pooled);
+        int port = Listen(Identities.Member(Relay.Name), ThreadModel.Pooled);
         await using var client = new SocketHost(Options, Identities.Member("w2"));
-        var strangersAddress = new WorkerAddress("", "127.0.0.1", Listen(stranger, ThreadModel.Dedicated).Port);
+        var strangersAddress = new WorkerAddress("", "127.0.0.1", Listen(stranger, ThreadModel.Dedicated));
 
         await TryToConnectAsync(port, stranger);
-        await Eventually.Is(() => server.RejectedClients == 1, "the client is rejected");
+        await Eventually.Is(() => _rejected.Count == 1, "the client is rejected");
         await Assert.ThrowsAsync<TransportException>(async () => await client.ConnectAsync(strangersAddress));
 
         Assert.False(trap.Pending());
@@ -93,6 +95,7 @@ public sealed class StrangerTests : IAsyncDisposable
         foreach (SocketHost host in _hosts)
             await host.DisposeAsync();
         _logs.Dispose();
+        _rejected.Dispose();
     }
 
     /// <summary>Returns an identity whose list of certificate policies is an ASN.1 NULL.</summary>
@@ -108,11 +111,12 @@ public sealed class StrangerTests : IAsyncDisposable
         });
     }
 
-    private (RpcEndpoint Endpoint, int Port) Listen(WorkerIdentity identity, ThreadModel threads)
+    /// <summary>Starts a relay, and returns its port.</summary>
+    private int Listen(WorkerIdentity identity, ThreadModel threads)
     {
         var host = new SocketHost(Options, identity, threads);
         _hosts.Add(host);
         RpcEndpoint endpoint = new Relay(Options with { LoggerFactory = _logs }, host).Endpoint;
-        return (endpoint, DuplexPair.PortOf(host.Listen(new(Relay.Name, "127.0.0.1", 0), endpoint.Connections.AcceptedAsync)[0]));
+        return DuplexPair.PortOf(host.Listen(new(Relay.Name, "127.0.0.1", 0), endpoint.Connections.AcceptedAsync)[0]);
     }
 }
