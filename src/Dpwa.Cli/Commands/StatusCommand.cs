@@ -4,6 +4,7 @@ using Dpwa.Cli.Output;
 using Dpwa.Cli.Remote;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Watch;
+using Dpwa.Configuration;
 using Spectre.Console;
 using static Dpwa.Cli.CommonOptions;
 
@@ -135,6 +136,6 @@ internal sealed class StatusCommand : DpwaCommand
         int failures = worker.News.Count(exchange => exchange.Outcome.IsFailure());
         if (failures * 20 <= worker.News.Count) return null;
         if (worker is not { Status: { } status, LastFailure: { Reason: { } reason } last }) return null;
-        return $"an exchange failed {Numbers.Duration(status.Now - last.At)} ago, at step {Numbers.Count(last.Step)}: {reason}.";
+        return $"an exchange failed {Words.Duration(status.Now - last.At)} ago, at step {Numbers.Count(last.Step)}: {reason}.";
     }
 }

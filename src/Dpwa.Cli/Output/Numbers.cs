@@ -34,14 +34,5 @@ internal static class Numbers
         { } n => Of(n, "0 B"),
     };
 
-    /// <summary><c>0.4 s</c>, <c>12 s</c>, <c>3:05</c>, <c>2:03:05</c>.</summary>
-    public static string Duration(TimeSpan time) => time.TotalSeconds switch
-    {
-        < 10 => Of(time.TotalSeconds, "0.# s"),
-        < 60 => Of(time.TotalSeconds, "0 s"),
-        < 3600 => time.ToString(@"m\:ss"),
-        _ => $"{(int)time.TotalHours}:{time:mm\\:ss}",
-    };
-
     private static string Of(double number, string format) => number.ToString(format);
 }

@@ -1,42 +1,29 @@
+using System.Text.RegularExpressions;
+
 namespace Dpwa.Cli.Output;
 
 /// <summary>Breaks text into rows, so that each row can have a prefix.</summary>
-internal static class WordWrap
+internal static partial class WordWrap
 {
-    private const string Indent = "  ";
+    /// <summary>Returns the rows of a message, of which all but the first are indented.</summary>
+    public static List<string> Rows(string text, int width) => Fill(SpaceBetweenWords().Split(text), width, indent: "  ");
 
-    /// <summary>Returns the rows, of which all but the first are indented. A word that is too long, such as a path, stays whole.</summary>
-    public static IEnumerable<string> Rows(string text, int width)
-    {
-        while (text.Length > width && BreakIn(text, width) is { } space)
-        {
-            yield return text[..space];
-            text = Indent + text[space..].TrimStart();
-        }
-
-        yield return text;
-    }
-
-    /// <summary>Returns rows with as many words as fit. A word may contain spaces at which no row should end.</summary>
-    public static List<string> Fill(IEnumerable<string> words, int width)
+    /// <summary>Returns rows with as many words as fit. A word stays whole, even if it is too long or contains spaces.</summary>
+    /// <param name="indent">The start of each row but the first.</param>
+    public static List<string> Fill(IEnumerable<string> words, int width, string indent = "")
     {
         List<string> rows = [];
         foreach (string word in words)
         {
-            bool fits = rows.Count > 0 && rows[^1].Length + 1 + word.Length <= width;
-            if (fits) rows[^1] += $" {word}";
-            else rows.Add(word);
+            if (rows.Count == 0) rows.Add(word);
+            else if (rows[^1].Length + 1 + word.Length <= width) rows[^1] += $" {word}";
+            else rows.Add(indent + word.TrimStart());
         }
 
         return rows;
     }
 
-    /// <summary>Returns the last space that leaves a row which fits, or else the end of the first word; null if that is all.</summary>
-    private static int? BreakIn(string text, int width)
-    {
-        int firstLetter = text.Length - text.TrimStart().Length;
-        int space = text.LastIndexOf(' ', Math.Max(0, width));
-        if (space <= firstLetter) space = text.IndexOf(' ', firstLetter);
-        return space > firstLetter ? space : null;
-    }
+    // Further spaces stay with the next word, so that the columns of a table remain aligned.
+    [GeneratedRegex(@"(?<=\S) (?= *\S)")]
+    private static partial Regex SpaceBetweenWords();
 }

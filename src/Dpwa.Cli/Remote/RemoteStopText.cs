@@ -1,4 +1,5 @@
 using Dpwa.Cli.Output;
+using Dpwa.Configuration;
 using Dpwa.Ranks;
 
 namespace Dpwa.Cli.Remote;
@@ -21,7 +22,7 @@ internal sealed class RemoteStopText(RemoteRun run, IReadOnlyList<RosterEntry> m
     {
         string host = result.Entry.Machine.Host.PadRight(machines.Max(entry => entry.Machine.Host.Length));
         string workers = WorkersOf(result.Entry).PadRight(machines.Max(entry => WorkersOf(entry).Length));
-        string time = Numbers.Duration(result.Time);
+        string time = Words.Duration(result.Time);
         string outcome = result.HasStopped
             ? $"{_out.Colour("stopped", Ansi.Green)} {_out.Colour($"after {time}", Ansi.Dim)}"
             : $"{_out.Colour("not responding", Ansi.Red)} {_out.Colour($"for {time}", Ansi.Dim)}";

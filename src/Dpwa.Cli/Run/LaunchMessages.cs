@@ -1,5 +1,6 @@
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Workers;
+using Dpwa.Configuration;
 using Dpwa.Monitoring;
 using Microsoft.Extensions.Logging;
 using static Dpwa.Monitoring.MessageLine;
@@ -68,7 +69,7 @@ internal static class LaunchMessages
         if (!WentWell(finished)) return [];
 
         // The program has made no final merge.
-        string time = Numbers.Duration(finished.Results.Max(result => result.Elapsed));
+        string time = Words.Duration(finished.Results.Max(result => result.Elapsed));
         return [Information($"Done: {Screen.Plural(finished.Results.Count, "worker")} finished in {time}")];
     }
 

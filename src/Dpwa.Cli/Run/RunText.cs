@@ -176,7 +176,7 @@ internal sealed class RunText(bool isVerbose = false)
                 new Text(result.Name),
                 new Text(LaunchMessages.Describe(result.Outcome, result.ExitCode), colour),
                 new Text($"{result.Restarts}"),
-                new Text(Numbers.Duration(result.Elapsed)),
+                new Text(Words.Duration(result.Elapsed)),
                 new Text(result.LogFile ?? ""));
         }
 

@@ -1,6 +1,6 @@
 using System.Runtime.CompilerServices;
-using Dpwa.Cli.Output;
 using Dpwa.Cli.Remote;
+using Dpwa.Configuration;
 using Dpwa.Hosting;
 using Dpwa.Ranks;
 
@@ -80,7 +80,7 @@ internal sealed class ClusterWatch : IDisposable
         if (view is not { State: WatchState.Waiting or WatchState.NotAnswering, Failure: { } failure }) return view;
         if (machine.Silence >= Admission.LeaseTime)
         {
-            string text = $"its machine has been silent for {Numbers.Duration(machine.Silence)}";
+            string text = $"its machine has been silent for {Words.Duration(machine.Silence)}";
             return view with { IsAbsent = false, Failure = new Failure(FailureKind.TimedOut, text) };
         }
 

@@ -42,6 +42,7 @@ public sealed class QuietRunTests
     [Theory]
     [InlineData("one two three", "one two three")]
     [InlineData("one two three four five six", "one two three|  four five|  six")]
+    [InlineData("  w1    500  included", "  w1    500|  included")]
     [InlineData("Saved: /a/very/long/path/to/it now", "Saved:|  /a/very/long/path/to/it|  now")]
     public void A_long_message_is_broken_between_words(string text, string rows) =>
         Assert.Equal(rows, string.Join('|', WordWrap.Rows(text, width: 13)));

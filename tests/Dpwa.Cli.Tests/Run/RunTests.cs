@@ -24,9 +24,9 @@ public sealed class RunTests : CommandTest
         Assert.Equal(0, dpwa.ExitCode);
         foreach ((string? name, int index) in new[] { ("w1", 0), ("w2", 1) })
         {
-            string[] said = [$"--name={name} {config} {index}", $"{name} {config} {index} 2", "format=.", "no input"];
-            Assert.Equal(said, Of(dpwa, name));
-            Assert.Equal(said, File.ReadAllLines(Folder[$"dpwa-logs/{name}.log"]));
+            string[] expected = [$"--name={name} {config} {index}", $"{name} {config} {index} 2", "format=.", "no input"];
+            Assert.Equal(expected, Of(dpwa, name));
+            Assert.Equal(expected, File.ReadAllLines(Folder[$"dpwa-logs/{name}.log"]));
         }
     }
 
@@ -171,7 +171,7 @@ public sealed class RunTests : CommandTest
 
         Assert.Equal(0, dpwa.ExitCode);
         Assert.Contains("w1 failed: exit code 4", dpwa.OutputText);
-        Assert.Contains("w1 will restart in 1 s (restart 1)", dpwa.OutputText);
+        Assert.Contains("w1 will restart in 1.0 s (restart 1)", dpwa.OutputText);
         Assert.Matches(@"w1 started again \(pid \d+, restart 1\)", dpwa.OutputText);
         Assert.Equal(["life", "life"], File.ReadAllLines(Folder["dpwa-logs/w1.log"]));
     }

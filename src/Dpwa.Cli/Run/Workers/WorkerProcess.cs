@@ -4,6 +4,7 @@ using System.Text;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Machine;
 using Dpwa.Cli.Run.Processes;
+using Dpwa.Configuration;
 using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Ranks;
@@ -305,7 +306,7 @@ internal sealed class WorkerProcess
         }
 
         var delay = TimeSpan.FromSeconds(Math.Min(MaxRestartDelay.TotalSeconds, first.TotalSeconds * Math.Pow(2, inRow)));
-        _group.Raise(Notice.Warning("restarting", $"{Name} will restart in {Numbers.Duration(delay)} (restart {restart})."));
+        _group.Raise(Notice.Warning("restarting", $"{Name} will restart in {Words.Duration(delay)} (restart {restart})."));
         await Task.Delay(delay, _group.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return !_group.Stopping.IsCancellationRequested;
     }
