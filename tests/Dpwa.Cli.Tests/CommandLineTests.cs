@@ -68,8 +68,8 @@ public sealed class CommandLineTests : CommandTest
     {
         await DpwaAsync("init", "--workers", "2");
         await using DpwaProcess dashboard = StartDpwa("dashboard", "--port", "0", "--json");
-        using var said = JsonDocument.Parse(await dashboard.Output.FirstAsync(line => line.StartsWith('{')));
-        var address = new Uri(new(said.RootElement.GetProperty("url").GetString()!), "api/cluster");
+        using var output = JsonDocument.Parse(await dashboard.Output.FirstAsync(line => line.StartsWith('{')));
+        var address = new Uri(new(output.RootElement.GetProperty("url").GetString()!), "api/cluster");
 
         using var client = new HttpClient();
         Assert.Contains("\"workers\":[\"w1\",\"w2\"]", await client.GetStringAsync(address, TestContext.Current.CancellationToken));

@@ -55,12 +55,12 @@ public sealed class MixedClusterTests
         python.StandardInput.Close();
         MergeResult merged = dpwa.FinalMerge(0, TimeSpan.FromSeconds(60));
 
-        string said = await python.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);
+        string output = await python.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken);
         Assert.Empty(merged.Missing);
         byte[] model = [.. net.parameters().SelectMany(p => p.detach().bytes.ToArray())];
         Assert.Equal(
             ["merged 1", $"model {Convert.ToHexStringLower(SHA256.HashData(model))}"],
-            said.Split('\n', StringSplitOptions.RemoveEmptyEntries));
+            output.Split('\n', StringSplitOptions.RemoveEmptyEntries));
 
         net.eval();
         using Tensor all = arange(10, ScalarType.Int64), right = net.forward(Points(all)).argmax(1).eq(all);

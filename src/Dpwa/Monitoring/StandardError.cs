@@ -7,6 +7,7 @@ namespace Dpwa.Monitoring;
 internal sealed class StandardError : SingleLogger
 {
     /// <summary>The environment variable in which <c>dpwa run</c> tells its workers where it keeps their output.</summary>
+    /// <remarks><c>DPWA_REPORTS</c> cannot replace it: a trial has only reports, and a run without a state folder only logs.</remarks>
     public const string LogsVariable = "DPWA_LOGS";
 
     public static ILogger Instance { get; } = new StandardError();

@@ -39,11 +39,11 @@ public sealed class DigitsTests : CommandTest
 
         Assert.True(await digits.ExitCodeAsync() == 0, digits.ErrorText);
         IEnumerable<string> results = digits.Output.All.Where(line => line.StartsWith('{'));
-        JsonElement[] said = [.. results.Select(line => JsonDocument.Parse(line).RootElement)];
-        Assert.Equal([500, 1000], said[..2].Select(test => test.GetProperty("step").GetInt32()));
-        Assert.True(said[1].GetProperty("test_loss").GetDouble() < said[0].GetProperty("test_loss").GetDouble());
-        Assert.Equal(10, said[2].GetProperty("labels").GetInt32());
-        Assert.InRange(said[2].GetProperty("test_accuracy").GetDouble(), 0.9, 1);
+        JsonElement[] output = [.. results.Select(line => JsonDocument.Parse(line).RootElement)];
+        Assert.Equal([500, 1000], output[..2].Select(test => test.GetProperty("step").GetInt32()));
+        Assert.True(output[1].GetProperty("test_loss").GetDouble() < output[0].GetProperty("test_loss").GetDouble());
+        Assert.Equal(10, output[2].GetProperty("labels").GetInt32());
+        Assert.InRange(output[2].GetProperty("test_accuracy").GetDouble(), 0.9, 1);
         Assert.Equal(
             64 * 32 + 32 + 32 * 10 + 10,
             File.ReadLines(Folder["net"]).Count(line => float.IsFinite(float.Parse(line, CultureInfo.InvariantCulture))));

@@ -15,9 +15,9 @@ public sealed class SchedulerTests : CommandTest
         Dictionary<string, string> variables = Variables(1);
         variables["CUDA_VISIBLE_DEVICES"] = visible;
 
-        string said = await SaidAsync(variables, "echo GPU $CUDA_VISIBLE_DEVICES, threads ${OMP_NUM_THREADS:-free}");
+        string output = await OutputAsync(variables, "echo GPU $CUDA_VISIBLE_DEVICES, threads ${OMP_NUM_THREADS:-free}");
 
-        Assert.Contains($"GPU {own}, threads free", said);
+        Assert.Contains($"GPU {own}, threads free", output);
         Assert.True(File.Exists(Folder["dpwa-logs/7-1/rank1.log"]));
     }
 
@@ -28,7 +28,7 @@ public sealed class SchedulerTests : CommandTest
     {
         Folder.Write("dpwa.yaml", setting);
 
-        Assert.Contains(Folder.Location + path, await SaidAsync(Variables(1), "cat $DPWA_CONFIG"));
+        Assert.Contains(Folder.Location + path, await OutputAsync(Variables(1), "cat $DPWA_CONFIG"));
     }
 
     [Theory]
@@ -40,7 +40,7 @@ public sealed class SchedulerTests : CommandTest
         Dictionary<string, string> variables = Variables(1);
         if (given is not null) variables["PYTHONHASHSEED"] = given;
 
-        Assert.Contains($"seed {expected}.", await SaidAsync(variables, "echo seed $PYTHONHASHSEED."));
+        Assert.Contains($"seed {expected}.", await OutputAsync(variables, "echo seed $PYTHONHASHSEED."));
     }
 
     public static Dictionary<string, string> Variables(int rank) => new()
@@ -51,7 +51,7 @@ public sealed class SchedulerTests : CommandTest
         ["PMIX_NAMESPACE"] = "7",
     };
 
-    private async Task<string> SaidAsync(Dictionary<string, string> variables, string script)
+    private async Task<string> OutputAsync(Dictionary<string, string> variables, string script)
     {
         TestLimits.NeedsLinux();
         return (await Command.RunAsync(Folder.Location, variables, "run", "--", "sh", "-c", script)).OutputText;

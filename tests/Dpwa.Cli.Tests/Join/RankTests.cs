@@ -27,7 +27,7 @@ public sealed class RankTests : VirtualRunTest, IDisposable
     {
         Task<int> joining = Join(_first);
         Cluster.Run(RankSearch.DefaultWait / 2);
-        Assert.Contains("Check that 'dpwa relay' or a worker runs there", Assert.Single(_first.Said));
+        Assert.Contains("Check that 'dpwa relay' or a worker runs there", Assert.Single(_first.Messages));
 
         StartRelay();
 
@@ -49,7 +49,7 @@ public sealed class RankTests : VirtualRunTest, IDisposable
         Assert.Equal((0, 1), (RankOf(Join(_first)), RankOf(Join(_second))));
         Task<int> successor = Join(_third);
         Cluster.Run(AWhile);
-        Assert.Contains("all 2 ranks are in use", Assert.Single(_third.Said));
+        Assert.Contains("all 2 ranks are in use", Assert.Single(_third.Messages));
 
         _second.Host.Freeze(true);
         Assert.Equal(1, RankOf(successor));
@@ -81,9 +81,9 @@ public sealed class RankTests : VirtualRunTest, IDisposable
         Cluster.Kill(Server);
 
         RankAction end = isComplete ? RankAction.Complete : RankAction.Stop;
-        Task report = Start(() => _first.LeaseKeeper.ReportEndAsync(end, _first.Said.Add, default));
+        Task report = Start(() => _first.LeaseKeeper.ReportEndAsync(end, _first.Messages.Add, default));
         Cluster.Run(AWhile);
-        Assert.Contains("to tell the relay that the run has ended", _first.Said[^1]);
+        Assert.Contains("to tell the relay that the run has ended", _first.Messages[^1]);
         StartRelay();
         Cluster.Run(AWhile);
 
@@ -102,7 +102,7 @@ public sealed class RankTests : VirtualRunTest, IDisposable
         Cluster.Run(AWhile);
 
         Assert.Null(Assert.Single(_first.LeaseKeeper.Replies).Answer);
-        Assert.Equal(isGathering ? ["Waiting up to 300 s"] : [], _first.Said.Select(text => text.Split(" for ")[0]));
+        Assert.Equal(isGathering ? ["Waiting up to 300 s"] : [], _first.Messages.Select(text => text.Split(" for ")[0]));
         Assert.Equal(!isGathering, joining.IsCompleted);
     }
 
@@ -173,8 +173,8 @@ public sealed class RankTests : VirtualRunTest, IDisposable
 
         Assert.Equal(1, loads);
         Assert.InRange(Cluster.Now, loadTime, loadTime + AWhile);
-        Assert.Single(_first.Said, line => line.Contains("the relay is still loading the model"));
-        Assert.DoesNotContain(_first.Said, line => line.Contains("firewall"));
+        Assert.Single(_first.Messages, line => line.Contains("the relay is still loading the model"));
+        Assert.DoesNotContain(_first.Messages, line => line.Contains("firewall"));
     }
 
     [Fact]
@@ -184,7 +184,7 @@ public sealed class RankTests : VirtualRunTest, IDisposable
 
         RankOf(Join(_first));
 
-        Assert.DoesNotContain(_first.Said, line => line.Contains("loading"));
+        Assert.DoesNotContain(_first.Messages, line => line.Contains("loading"));
     }
 
     [Fact]
@@ -260,7 +260,7 @@ public sealed class RankTests : VirtualRunTest, IDisposable
         Cluster.Kill(Server);
         StartRelay(Files, relay => relay.Endpoint.PauseAsync(TimeSpan.FromHours(1)));
 
-        _ = Start(() => _first.LeaseKeeper.ReportEndAsync(RankAction.Complete, _first.Said.Add, default));
+        _ = Start(() => _first.LeaseKeeper.ReportEndAsync(RankAction.Complete, _first.Messages.Add, default));
         Cluster.Run(AWhile);
 
         Assert.True(RunEndFile.TryRead(Files.EndOf(""))!.HasCompletedBy);
@@ -338,7 +338,7 @@ public sealed class RankTests : VirtualRunTest, IDisposable
     private void Complete(VirtualMachine machine)
     {
         RankOf(Join(machine));
-        Task report = Start(() => machine.LeaseKeeper.ReportEndAsync(RankAction.Complete, machine.Said.Add, default));
+        Task report = Start(() => machine.LeaseKeeper.ReportEndAsync(RankAction.Complete, machine.Messages.Add, default));
         while (!report.IsCompleted)
             Cluster.RunNext();
     }

@@ -10,7 +10,7 @@ internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, Work
     public VirtualHost Host => host;
 
     /// <summary>The messages for the user.</summary>
-    public List<string> Said { get; } = [];
+    public List<string> Messages { get; } = [];
 
     public LeaseKeeper LeaseKeeper { get; private set; } = null!;
 
@@ -20,10 +20,10 @@ internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, Work
     /// <param name="renewalsFail">true to renew the lease in the name of another cluster, which the run rejects.</param>
     public async Task<int> JoinAsync(bool renewalsFail)
     {
-        var search = new RankSearch(Contacts, wait: null, Said.Add);
+        var search = new RankSearch(Contacts, wait: null, Messages.Add);
         LeaseKeeper = new(renewalsFail ? ContactsOf("another") : Contacts);
         LeaseKeeper.Add(await search.AcquireAsync(earlier: null, wanted: null));
-        await Gathering.WaitAsync(LeaseKeeper, options.Discovery!.Gossip!.Value, wait: null, search.IsGathering, Said.Add, default);
+        await Gathering.WaitAsync(LeaseKeeper, options.Discovery!.Gossip!.Value, wait: null, search.IsGathering, Messages.Add, default);
         LeaseKeeper.Start();
         return LeaseKeeper.Leases[0].Rank;
     }

@@ -29,7 +29,7 @@ public sealed partial class MetricsServerTests : VirtualRunTest, IDisposable
         _folder.Write("a", "A file in place of the run's folder stands for a full disk.");
         VirtualMachine machine = Machine(1, "a");
         RankOf(Join(machine));
-        _ = Start(() => machine.LeaseKeeper.ReportEndAsync(RankAction.Complete, machine.Said.Add, default));
+        _ = Start(() => machine.LeaseKeeper.ReportEndAsync(RankAction.Complete, machine.Messages.Add, default));
         Cluster.Run(AWhile);
         await using MetricsServer server = await ServeAsync(relay);
 

@@ -68,7 +68,7 @@ public sealed class IslandTests : CommandTest
     [InlineData("2(x2)", 1, "0,1,2,3,4,5,6,7", "node2-1 has [4,5,6,7]")]
     [InlineData("2(x2)", 1, "4,5,6,7", "node2-1 has [4,5,6,7]")]
     [InlineData("2(x2)", 0, "0,1,2,3,4,5", "requires 8 GPUs for 2 workers")]
-    public async Task A_task_of_Slurm_is_one_worker(string tasks, int local, string visible, string said)
+    public async Task A_task_of_Slurm_is_one_worker(string tasks, int local, string visible, string expected)
     {
         Dictionary<string, string> variables = new(Visible(visible))
         {
@@ -83,7 +83,7 @@ public sealed class IslandTests : CommandTest
 
         Command run = await RunAsync(variables, "--gpus-per-worker 4", SayGpus);
 
-        Assert.Contains(said, run.OutputText + run.ErrorText);
+        Assert.Contains(expected, run.OutputText + run.ErrorText);
     }
 
     [Fact]

@@ -42,7 +42,7 @@ public sealed class StopTests : IAsyncDisposable
     [InlineData("INT", 130, "sh -c \"trap 'echo saved; exit 0' TERM; echo ready; while :; do sleep 0.05; done\" & wait", "saved")]
     // PyTorch's DataLoader fails, and the program with it, if the processes that load the data end first.
     [InlineData("TERM", 143, ProgramWithChild, "saved, child asked")]
-    public async Task A_signal_lets_every_worker_save(string signal, int exitCode, string script, string said)
+    public async Task A_signal_lets_every_worker_save(string signal, int exitCode, string script, string expected)
     {
         TestLimits.NeedsLinux();
         await using DpwaProcess dpwa = Start("--workers", "2", "--grace", "1000", "--", "sh", "-c", script);
@@ -56,7 +56,7 @@ public sealed class StopTests : IAsyncDisposable
         {
             // The shell reports that 'sleep' was terminated.
             IEnumerable<string> lines = File.ReadLines(Path.Combine(Logs, $"{worker}.log")).Where(line => line != "Terminated");
-            Assert.Equal($"ready, {said}", string.Join(", ", lines));
+            Assert.Equal($"ready, {expected}", string.Join(", ", lines));
         }
 
         Assert.Empty(Directory.EnumerateFiles(Logs, "run.*"));

@@ -39,7 +39,7 @@ public sealed class PrometheusTests
         {
             ct.ThrowIfCancellationRequested();
             if (prometheus.HasExited)
-                Assert.Fail(prometheus.Said);
+                Assert.Fail(prometheus.ErrorOutput);
             workers.AverageWithPlan();
             await dashboard.WatchAsync(new[] { View(workers) }.ToAsyncEnumerable(), ct);
         }
@@ -82,7 +82,7 @@ public sealed class PrometheusTests
     private sealed class Server : IDisposable
     {
         private readonly Process _process;
-        private readonly Task<string> _said;
+        private readonly Task<string> _errorOutput;
 
         public Server(string program, TemporaryFolder folder, int target)
         {
@@ -98,7 +98,7 @@ public sealed class PrometheusTests
                 [$"--config.file={config}", $"--storage.tsdb.path={folder["data"]}", $"--web.listen-address=127.0.0.1:{Port}"];
             _process = Process.Start(
                 new ProcessStartInfo(program, arguments) { UseShellExecute = false, RedirectStandardError = true })!;
-            _said = _process.StandardError.ReadToEndAsync();
+            _errorOutput = _process.StandardError.ReadToEndAsync();
         }
 
         public int Port { get; }
@@ -106,7 +106,7 @@ public sealed class PrometheusTests
         public bool HasExited => _process.HasExited;
 
         /// <summary>The output of the process, once it has exited.</summary>
-        public string Said => _said.GetAwaiter().GetResult();
+        public string ErrorOutput => _errorOutput.GetAwaiter().GetResult();
 
         public void Dispose()
         {

@@ -242,7 +242,7 @@ public sealed class TorchCheckpointTests : IDisposable
 
         using (python)
         {
-            string[] said = (await python!.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken)).Split(
+            string[] output = (await python!.StandardOutput.ReadToEndAsync(TestContext.Current.CancellationToken)).Split(
                 '\n', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
             await python.WaitForExitAsync(TestContext.Current.CancellationToken);
             Assert.Equal(0, python.ExitCode);
@@ -253,7 +253,7 @@ public sealed class TorchCheckpointTests : IDisposable
                         .data<float>()
                         .Select(v => BitConverter.SingleToInt32Bits(v).ToString(System.Globalization.CultureInfo.InvariantCulture)),
                 ],
-                said);
+                output);
         }
     }
 

@@ -18,7 +18,7 @@ internal sealed class Cluster : IAsyncDisposable
     public const int NoTimeout = 60_000;
 
     private readonly TemporaryFolder _folder = new();
-    private readonly Dictionary<string, Lines<string>> _said = [];
+    private readonly Dictionary<string, Lines<string>> _output = [];
     private readonly Lines<LaunchEvent> _happened = new();
     private readonly List<(WorkerGroup Group, Task Running)> _groups = [];
     private readonly string _config;
@@ -41,7 +41,7 @@ internal sealed class Cluster : IAsyncDisposable
         (_machines, _arguments) = (machines, arguments ?? []);
         _port = FreePorts.FindRange(IPAddress.Loopback, nodes);
         Names = [.. Enumerable.Range(1, nodes).Select(n => $"w{n}")];
-        foreach (string name in Names) _said[name] = new();
+        foreach (string name in Names) _output[name] = new();
         IEnumerable<string> lines = Names.Select(name =>
             $"  - {{name: {name}, host: {(machines is null ? "127.0.0.1" : Machines.AddressOf(name))}, port: {PortOf(name)}}}\n");
 
@@ -76,7 +76,7 @@ internal sealed class Cluster : IAsyncDisposable
     public int Starts(string name) => _happened.All.OfType<WorkerStarted>().Count(start => start.Worker == name);
 
     /// <summary>Returns the number of lines in which a worker reports that a peer timed out.</summary>
-    public int TimeOutsOf(string name) => _said[name].All.Count(line => line.Contains("TimedOut"));
+    public int TimeOutsOf(string name) => _output[name].All.Count(line => line.Contains("TimedOut"));
 
     /// <summary>Starts all workers and waits until each has averaged with every other one.</summary>
     public async Task MeetAsync()
@@ -94,7 +94,7 @@ internal sealed class Cluster : IAsyncDisposable
     public int PortOf(string name) => _port + Names.ToList().IndexOf(name);
 
     /// <summary>Returns all lines that a worker has printed.</summary>
-    public IReadOnlyList<string> Said(string name) => _said[name].All;
+    public IReadOnlyList<string> OutputOf(string name) => _output[name].All;
 
     /// <summary>
     /// Waits until a worker's process has exited, and returns its exit code. <paramref name="life"/> is 1 for its first
@@ -109,7 +109,7 @@ internal sealed class Cluster : IAsyncDisposable
     }
 
     /// <summary>Follows the output of a worker from the next line on.</summary>
-    public Listener Listen(string name) => new(_said[name]);
+    public Listener Listen(string name) => new(_output[name]);
 
     /// <summary>Waits until each of these workers has averaged with every other one, from now on.</summary>
     public Task AverageAsync(params string[] names) =>
@@ -127,8 +127,8 @@ internal sealed class Cluster : IAsyncDisposable
         // If the test hung, the last lines of each worker help to find out why.
         if (TestContext.Current.CancellationToken.IsCancellationRequested)
         {
-            foreach ((string? name, Lines<string>? said) in _said)
-                TestContext.Current.TestOutputHelper?.WriteLine($"{name}: {string.Join($"\n{name}: ", said.All.TakeLast(30))}");
+            foreach ((string? name, Lines<string>? output) in _output)
+                TestContext.Current.TestOutputHelper?.WriteLine($"{name}: {string.Join($"\n{name}: ", output.All.TakeLast(30))}");
         }
 
         _folder.Dispose();
@@ -143,7 +143,7 @@ internal sealed class Cluster : IAsyncDisposable
 
     private void Happened(LaunchEvent what)
     {
-        if (what is WorkerOutput line) _said[line.Worker].Add(line.Text);
+        if (what is WorkerOutput line) _output[line.Worker].Add(line.Text);
         else _happened.Add(what);
     }
 }

@@ -70,17 +70,17 @@ public sealed class DisturbedRunTests(ITestOutputHelper output)
     {
         foreach (DpwaProcess worker in workers)
             Assert.True(await worker.ExitCodeAsync() == 0, worker.ErrorText);
-        string loss = Assert.Single(workers.Select(worker => Said(worker, "loss").Single()).Distinct());
-        return (JsonSerializer.Deserialize<RunSummary>(Said(workers[0], "summary").Single())!, Number(loss));
+        string loss = Assert.Single(workers.Select(worker => Printed(worker, "loss").Single()).Distinct());
+        return (JsonSerializer.Deserialize<RunSummary>(Printed(workers[0], "summary").Single())!, Number(loss));
     }
 
     private static Task<string> ReachAsync(DpwaProcess worker, double progress) =>
         worker.Output.FirstAsync(line => line.Split(' ') is ["at", var reached] && Number(reached) >= progress);
 
     private static IEnumerable<int> SamplesOf(DpwaProcess worker) =>
-        Said(worker, "read").SelectMany(line => line.Split(' ')).Select(sample => (int)Number(sample));
+        Printed(worker, "read").SelectMany(line => line.Split(' ')).Select(sample => (int)Number(sample));
 
-    private static IEnumerable<string> Said(DpwaProcess worker, string word) =>
+    private static IEnumerable<string> Printed(DpwaProcess worker, string word) =>
         worker.Output.All.Select(line => line.Split(' ', 2)).Where(parts => parts[0] == word).Select(parts => parts[1]);
 
     private static double Number(string text) => double.Parse(text, CultureInfo.InvariantCulture);

@@ -92,7 +92,7 @@ public class KillTests
 
     private static string Skipped(Cluster cluster)
     {
-        string[] words = cluster.Said("w1").Last(line => line.StartsWith("step ", StringComparison.Ordinal)).Split(' ');
+        string[] words = cluster.OutputOf("w1").Last(line => line.StartsWith("step ", StringComparison.Ordinal)).Split(' ');
         return words[Array.IndexOf(words, "skipped") + 1];
     }
 }

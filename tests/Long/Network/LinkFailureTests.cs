@@ -67,7 +67,7 @@ public class LinkFailureTests
         await cluster.AverageAsync("w1", "w2", "w3", "w4").WaitAsync(Resumption);
         Promises.AreKept(cluster, Deadline);
         foreach ((string? left, string? right) in across.Concat(across.Select(pair => (pair.Right, pair.Left))))
-            Assert.Contains(cluster.Said(left), line =>
+            Assert.Contains(cluster.OutputOf(left), line =>
                 Listener.IsFailure(line, right, FailureKind.TimedOut) || Listener.IsFailure(line, right, FailureKind.ConnectTimedOut));
     }
 

@@ -4,9 +4,9 @@ using Dpwa.Monitoring;
 namespace Dpwa.Long.Tests.Network;
 
 /// <summary>Follows the output of one worker. Each wait continues after the line that ended the previous one.</summary>
-internal sealed class Listener(Lines<string> said)
+internal sealed class Listener(Lines<string> output)
 {
-    private int _next = said.All.Count;
+    private int _next = output.All.Count;
 
     /// <summary>Waits for a step in which the worker averaged with this peer.</summary>
     public Task AveragedWithAsync(string peer) => HearAsync(line => line.Contains($" Averaged {peer} "));
@@ -41,9 +41,9 @@ internal sealed class Listener(Lines<string> said)
     /// <summary>Returns the next line that matches.</summary>
     public async Task<string> HearAsync(Func<string, bool> wanted)
     {
-        int at = await said.IndexAsync(wanted, _next);
+        int at = await output.IndexAsync(wanted, _next);
         _next = at + 1;
-        return said.All[at];
+        return output.All[at];
     }
 
     private static bool IsEvent(string line, string eventName, string values) =>

@@ -96,27 +96,27 @@ internal sealed class Machines : IAsyncDisposable
     {
         await AddNamespaceAsync(name);
         await IpAsync($"-n {name} link set lo up");
-        string card = $"name eth0 address 02:00:00:00:00:{NumberOf(machine):x2} netns {name}";
-        await IpAsync($"-n {Switch} link add {machine} type veth peer {card}");
+        string device = $"name eth0 address 02:00:00:00:00:{NumberOf(machine):x2} netns {name}";
+        await IpAsync($"-n {Switch} link add {machine} type veth peer {device}");
         await IpAsync($"-n {Switch} link set {machine} master switch up");
         await IpAsync($"-n {name} address add {AddressOf(machine)}/24 dev eth0");
         await IpAsync($"-n {name} link set eth0 up");
     }
 
     /// <summary>
-    /// Adds an address to a machine: to its network card, or to a new bridge with the given name, as Docker does.
+    /// Adds an address to a machine: to its network interface, or to a new bridge with the given name, as Docker does.
     /// </summary>
-    public async Task AddAddressAsync(string machine, string address, string card = "eth0")
+    public async Task AddAddressAsync(string machine, string address, string device = "eth0")
     {
         string name = NamespaceOf(machine);
-        if (card != "eth0")
+        if (device != "eth0")
         {
-            await IpAsync($"-n {name} link add {card} type bridge");
-            await IpAsync($"-n {name} link set {card} up");
+            await IpAsync($"-n {name} link add {device} type bridge");
+            await IpAsync($"-n {name} link set {device} up");
         }
 
         // nodad: otherwise, an IPv6 address is unusable for a second, while the kernel looks for duplicates.
-        await IpAsync($"-n {name} address add {address} dev {card}{(address.Contains(':') ? " nodad" : "")}");
+        await IpAsync($"-n {name} address add {address} dev {device}{(address.Contains(':') ? " nodad" : "")}");
     }
 
     /// <summary>Starts a shell script on a machine. Nobody else sees what it mounts.</summary>
@@ -267,7 +267,7 @@ internal sealed class Machines : IAsyncDisposable
             // Ignores the test's cancellation: commands must complete and the cleanup must happen, whatever becomes of
             // the test.
             await process.WaitForExitAsync();
-            return process.ExitCode == 0 ? await output : throw new CommandException($"'{what}' said '{(await error).Trim()}'");
+            return process.ExitCode == 0 ? await output : throw new CommandException($"'{what}' printed '{(await error).Trim()}'");
         }
         catch (Win32Exception e)
         {

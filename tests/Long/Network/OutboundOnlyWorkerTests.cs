@@ -27,13 +27,13 @@ public class OutboundOnlyWorkerTests
 
         Assert.All(cluster.Names, name => Assert.All(Knowledge(cluster, name), part => Assert.InRange(part, 0.9, 1.001)));
         Assert.All(cluster.Names, name =>
-            Assert.True(cluster.Said(name).Contains("merged without []"), string.Join('\n', cluster.Said(name))));
+            Assert.True(cluster.OutputOf(name).Contains("merged without []"), string.Join('\n', cluster.OutputOf(name))));
     }
 
     /// <summary>Returns how well a worker knows each worker's parameter before the final merge: 0 is nothing, 1 is all.</summary>
     private static double[] Knowledge(Cluster cluster, string name)
     {
-        string line = cluster.Said(name).Single(line => line.StartsWith("knows ", StringComparison.Ordinal));
+        string line = cluster.OutputOf(name).Single(line => line.StartsWith("knows ", StringComparison.Ordinal));
         return [.. line.Split(' ')[1..].Select(part => double.Parse(part, CultureInfo.InvariantCulture))];
     }
 }

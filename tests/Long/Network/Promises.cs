@@ -25,7 +25,7 @@ internal static class Promises
     {
         foreach (string name in cluster.Names)
         {
-            foreach (string? line in cluster.Said(name).Where(line => line.StartsWith("step ", StringComparison.Ordinal)))
+            foreach (string? line in cluster.OutputOf(name).Where(line => line.StartsWith("step ", StringComparison.Ordinal)))
             {
                 (double lowest, double highest) = (After(line, "from"), After(line, "to"));
                 Assert.True(highest - lowest <= Rounding * highest, $"{name} has torn parameters: {line}");

@@ -24,7 +24,7 @@ internal sealed record JoinRequest(JoinToken Token, int? Local, IReadOnlyList<st
     /// <summary>A message for the user about the choice of the token, or null.</summary>
     public string? Note { get; init; }
 
-    /// <summary>The address at which others reach this machine; null for that of its network card.</summary>
+    /// <summary>The address at which others reach this machine; null for that of its network interface.</summary>
     public HostAndPort? Address { get; init; }
 
     /// <summary>The port to listen on, if the user has named one.</summary>

@@ -42,7 +42,7 @@ internal sealed record LocalAddresses(WorkerAddress First, IReadOnlyList<WorkerA
         }
     }
 
-    /// <summary>Returns the first address that belongs to a network card of this machine. A loopback address may be a tunnel.</summary>
+    /// <summary>Returns the first address of a network interface of this machine. A loopback address may be a tunnel.</summary>
     public static async Task<WorkerAddress?> FindOwnAsync(IReadOnlyList<WorkerAddress> addresses)
     {
         var hosts = new SystemHostLookup(LookupTimeout);

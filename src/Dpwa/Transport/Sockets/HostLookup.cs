@@ -13,7 +13,7 @@ internal interface IHostLookup
     /// </summary>
     Task<IReadOnlyList<IPAddress>?> ResolveAsync(string host, CancellationToken ct);
 
-    /// <summary>Gets whether an address belongs to this machine: a loopback address or that of a network card.</summary>
+    /// <summary>Gets whether an address belongs to this machine: a loopback address or that of a network interface.</summary>
     bool IsOwn(IPAddress address);
 
     /// <summary>
@@ -27,10 +27,10 @@ internal interface IHostLookup
 internal sealed class SystemHostLookup(
     TimeSpan? timeout = null, TimeProvider? time = null, Func<string, CancellationToken, Task<IPAddress[]>>? resolve = null) : IHostLookup
 {
-    private const string LinuxCards = "/sys/class/net";
+    private const string LinuxInterfaces = "/sys/class/net";
 
-    private readonly Lazy<ILookup<IPAddress, string>> _cards = new(() => NetworkInterface.GetAllNetworkInterfaces()
-        .SelectMany(card => card.GetIPProperties().UnicastAddresses.Select(address => (Address: WithoutScope(address.Address), card.Name)))
+    private readonly Lazy<ILookup<IPAddress, string>> _interfaces = new(() => NetworkInterface.GetAllNetworkInterfaces()
+        .SelectMany(nic => nic.GetIPProperties().UnicastAddresses.Select(address => (Address: WithoutScope(address.Address), nic.Name)))
         .ToLookup(own => own.Address, own => own.Name));
 
     public async Task<IReadOnlyList<IPAddress>?> ResolveAsync(string host, CancellationToken ct)
@@ -54,16 +54,16 @@ internal sealed class SystemHostLookup(
         }
     }
 
-    public bool IsOwn(IPAddress address) => IPAddress.IsLoopback(address) || _cards.Value.Contains(WithoutScope(address));
+    public bool IsOwn(IPAddress address) => IPAddress.IsLoopback(address) || _interfaces.Value.Contains(WithoutScope(address));
 
-    public string? VirtualBridgeOf(IPAddress address) => _cards.Value[WithoutScope(address)]
-        .FirstOrDefault(card => Directory.Exists(Path.Combine(LinuxCards, card, "bridge")) && !HasHardware(card));
+    public string? VirtualBridgeOf(IPAddress address) => _interfaces.Value[WithoutScope(address)]
+        .FirstOrDefault(name => Directory.Exists(Path.Combine(LinuxInterfaces, name, "bridge")) && !HasHardware(name));
 
-    // A bridge to the local network has a physical network card as a port, possibly below a bond or a VLAN.
-    private static bool HasHardware(string card)
+    // A bridge to the local network has a physical network interface as a port, possibly below a bond or a VLAN.
+    private static bool HasHardware(string name)
     {
         const string below = "lower_";
-        var folder = new DirectoryInfo(Path.Combine(LinuxCards, card));
+        var folder = new DirectoryInfo(Path.Combine(LinuxInterfaces, name));
         if (!folder.Exists)
             return false;
         if (Directory.Exists(Path.Combine(folder.FullName, "device")))

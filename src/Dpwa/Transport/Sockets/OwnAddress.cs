@@ -32,10 +32,10 @@ internal static class OwnAddress
 
     // Interfaces with a gateway come first: the bridges of Docker and virtual machines have an address, but no gateway.
     private static IPAddress? OfInterfaces() => NetworkInterface.GetAllNetworkInterfaces()
-        .Where(card => card.OperationalStatus == OperationalStatus.Up)
-        .Select(card => card.GetIPProperties())
-        .OrderBy(card => card.GatewayAddresses.Count == 0)
-        .SelectMany(card => card.UnicastAddresses.Select(unicast => unicast.Address).Where(IsReachable)
+        .Where(nic => nic.OperationalStatus == OperationalStatus.Up)
+        .Select(nic => nic.GetIPProperties())
+        .OrderBy(nic => nic.GatewayAddresses.Count == 0)
+        .SelectMany(nic => nic.UnicastAddresses.Select(unicast => unicast.Address).Where(IsReachable)
             .OrderBy(address => address.AddressFamily))
         .FirstOrDefault();
 

@@ -13,7 +13,7 @@ namespace Dpwa.Cli.Tests.Run.Machine;
 public class LocalWorkersTests
 {
     private readonly FakeTimeProvider _time = new();
-    private readonly Lines<string> _said = new();
+    private readonly Lines<string> _messages = new();
     private readonly Machine _machine = new();
 
     [Theory]
@@ -28,7 +28,7 @@ public class LocalWorkersTests
 
         Assert.Equal(here, string.Join(' ', found.Here.Select(worker => worker.Host)));
         Assert.Equal(hosts.Split(' ').Length, found.Here.Count + found.Elsewhere.Count);
-        Assert.Empty(_said.All);
+        Assert.Empty(_messages.All);
     }
 
     [Theory]
@@ -47,13 +47,13 @@ public class LocalWorkersTests
     public async Task An_unresolved_host_name_is_retried()
     {
         Task<WorkerLocations> finding = FindAsync("late gpu2");
-        string line = await _said.FirstAsync(_ => true);
+        string line = await _messages.FirstAsync(_ => true);
         _machine.Names["late"] = "10.0.0.1";
         await PassAsync(finding);
 
         Assert.StartsWith("Cannot resolve the host late. Retrying for up to 60 s.", line);
         Assert.Equal("late", Assert.Single((await finding).Here).Host);
-        Assert.Single(_said.All);
+        Assert.Single(_messages.All);
     }
 
     [Fact]
@@ -78,7 +78,7 @@ public class LocalWorkersTests
     }
 
     private Task<WorkerLocations> FindAsync(string hosts) =>
-        new LocalWorkers(_machine, _time, _said.Add).FindAsync(
+        new LocalWorkers(_machine, _time, _messages.Add).FindAsync(
             [.. hosts.Split(' ').Select((host, i) => new WorkerAddress($"w{i + 1}", host, 24_000 + i))],
             TestContext.Current.CancellationToken);
 

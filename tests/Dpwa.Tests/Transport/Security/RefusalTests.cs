@@ -116,7 +116,7 @@ public class RefusalTests
     [Fact]
     public async Task A_worker_that_is_rejected_logs_the_reason()
     {
-        var said = new List<string>();
+        var messages = new List<string>();
         foreach (IdentityFault fault in Enum.GetValues<IdentityFault>().Where(f => f != IdentityFault.None))
         {
             await using var server = new HostilePeer(async visit =>
@@ -134,11 +134,11 @@ public class RefusalTests
             });
             await using var client = new TlsWorker("w2", identity: null, 1);
             await IsRefused(client, server.Node, server.Node.ToString());
-            said.Add(Assert.Single(client.Logs.Of(nameof(LogMessages.PeerFailed)))["Text"].Split(server.Node.ToString())[1]);
+            messages.Add(Assert.Single(client.Logs.Of(nameof(LogMessages.PeerFailed)))["Text"].Split(server.Node.ToString())[1]);
         }
 
-        Assert.Matches(Told(IdentityFault.NoCertificate), said[0]);
-        Assert.Equal(said.Count, said.Distinct().Count());
+        Assert.Matches(Told(IdentityFault.NoCertificate), messages[0]);
+        Assert.Equal(messages.Count, messages.Distinct().Count());
     }
 
     [Fact]
