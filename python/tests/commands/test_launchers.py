@@ -98,6 +98,7 @@ def test_equal_workers_divide_an_epoch_and_save_one_merged_model_without_a_proce
     first, second = (set(report["rows"][: 4 * 50]) for report in reports)
     assert not first & second
     assert output.count("; all samples read") == 1, output
+    assert "Samples: 480 of 480 read" in reports[0]["summary"]
     assert reports[1]["model"] == reports[0]["model"]
     assert_saved(reports[0])
     assert output.count("learning rate × 2") == 1, output

@@ -1,6 +1,7 @@
 """What becomes of a recipe's gradient accumulation on several workers."""
 
 import json
+import logging
 import re
 
 import pytest
@@ -19,6 +20,12 @@ BATCH = 2
 WHOLE = 8
 EPOCHS = 2
 STEPS = EPOCHS * 11
+
+#: why the subclass ``Dependent`` of each program keeps its accumulation
+LISTED_CASES = {
+    "trainer": "the model generates its own data",
+    "lightning": "the module overrides configure_gradient_clipping",
+}
 
 
 class Probe(nn.Module):
@@ -163,6 +170,8 @@ def with_lightning(me, options):
 
 
 def train(me, options):
+    if options.pop("is_verbose", False):
+        logging.getLogger("dpwa").setLevel(logging.DEBUG)
     program = {"trainer": with_trainer, "lightning": with_lightning}[options.pop("framework")]
     net, seen, training = program(me, options)
     return {
@@ -275,11 +284,19 @@ def test_one_of_four_workers_moves_the_weights_as_far_as_one_process_and_resumes
 
 @pytest.mark.versions
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "options", [{"divide_accumulation": False}, {"divide_data": False}, {"depends": True}], ids=str
-)
+@pytest.mark.parametrize("case", ["on request", "own data", "listed case"])
 def test_the_accumulation_is_kept_on_request_with_own_data_and_in_a_listed_case(
-    run_on, tmp_path, options
+    run_on, framework, tmp_path, case
 ):
-    assert_accumulates(WHOLE, run_on(2, **options))
-    assert re.search(r"Method \S+, learning rate", (tmp_path / "output0").read_text())
+    options, reasons = {
+        "on request": ({"divide_accumulation": False}, []),
+        "own data": ({"divide_data": False}, ["each worker reads its own data"]),
+        "listed case": ({"depends": True}, [LISTED_CASES[framework]]),
+    }[case]
+
+    assert_accumulates(WHOLE, run_on(2, is_verbose=True, **options))
+
+    log = (tmp_path / "output0").read_text()
+    assert re.search(r"Method \S+, learning rate", log)
+    kept = r"keeps the gradient accumulation of 8, because (.*?)\. .*divide_accumulation=True"
+    assert re.findall(kept, log) == reasons

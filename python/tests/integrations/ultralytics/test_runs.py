@@ -100,6 +100,10 @@ class YoloMachines(Workspace):
     def log(self, machine):
         return (self.folder / f"{machine}.log").read_text()
 
+    def launcher_log(self, machine):
+        """Returns all messages of ``dpwa run``, including those that its output leaves out."""
+        return (self.folder / machine / "dpwa-logs/launcher.log").read_text()
+
     def finish(self, *processes):
         for process in processes:
             assert process.wait(TIMEOUT) == 0, self.log(process.machine)[-6000:]
@@ -239,6 +243,7 @@ class TestOneRun:
         worker = yolo.start_relay()("first", yolo.program(), DPWA_DIVIDE_ACCUMULATION="0")
         yolo.finish(yolo.start("alone", *yolo.program()), worker)
         assert "; all samples read" in yolo.log("first")
+        assert "Samples: 1,280 of 1,280 read" in yolo.launcher_log("first")
         for key in ("steps", "updates", "on_model_save"):
             assert yolo.values(key) == yolo.values(key, "alone"), key
         pairs = zip(yolo.notes("images"), yolo.notes("images", "alone"))
@@ -421,6 +426,7 @@ class TestCommands:
         yolo.model, yolo.data = shapes.write_task(tmp_path / task, task, 96, 16)
         yolo.finish(yolo.start_workers(command(yolo, f"task={task}"), machine=f"pc-{task}"))
         assert "; all samples read" in yolo.log(f"pc-{task}")
+        assert "Samples: 192 of 192 read" in yolo.launcher_log(f"pc-{task}")
         folder = yolo.run_folder(f"pc-{task}")
         assert epochs_in(folder)[-1] == 2
         assert {"results.png", "weights/best.pt"} <= files_in(folder)

@@ -20,6 +20,7 @@ from torch.utils.data import DataLoader, DistributedSampler, IterableDataset
 from transformers import LlamaConfig, LlamaForCausalLM
 
 import dpwa
+from dpwa._process.identity import current_training
 
 LENGTH = 32
 ME = int(os.environ.get("DPWA_RANK") or os.environ.get("RANK") or 0)
@@ -316,6 +317,7 @@ class Probe:
                     "rates": self.rates,
                     "seconds": seconds,
                     "has_group": self.has_group,
+                    "summary": None if options.ddp else str(current_training().result.summary),
                     "loss": model.eval()(input_ids=ids, labels=ids).loss.item(),
                     "model": digest(model.parameters()),
                     "trained": digest(p for p in model.parameters() if p.requires_grad),
