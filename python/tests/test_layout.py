@@ -88,6 +88,7 @@ def test_only_one_module_inspects_the_stack():
     pattern = re.compile(
         r"\b(_getframe|currentframe|f_back|getouterframes|inspect\.stack|(extract|format|walk)_stack)\b"
     )
-    assert [
+    inspecting = [
         name for name, path in MODULES.items() if pattern.search(path.read_text(encoding="utf-8"))
-    ] == ["dpwa._integrations.accelerate.variables"]
+    ]
+    assert inspecting == ["dpwa._integrations.accelerate.variables"]

@@ -1,4 +1,4 @@
-"""One run of several plain loops: the samples that they read, its end, and the saving of its model."""
+"""One run of several plain loops: their samples, its end, and the saving of its model."""
 
 import os
 import signal
@@ -37,9 +37,8 @@ def test_after_the_merge_evaluations_read_all_data_and_epochs_change_nothing(wor
 
 
 def test_the_epoch_after_a_break_is_a_whole_one(workspace):
-    assert workspace.team(1).run(train_with_limits, [100, 100, 1000, 1000]) == [
-        [100, 100, 120, 120]
-    ]
+    lengths = workspace.team(1).run(train_with_limits, [100, 100, 1000, 1000])
+    assert lengths == [[100, 100, 120, 120]]
 
 
 def test_skipped_batches_cause_one_warning_and_evaluations_none(workspace):
@@ -52,9 +51,8 @@ def test_a_loop_that_breaks_at_its_own_step_count_is_told_that_its_worker_idles(
 
 
 def test_finishing_an_unlimited_run_causes_no_warning(workspace):
-    assert workspace.team(1, world_size=2, settings="timeout_ms: 200\n").run(
-        finish_unlimited, None
-    ) == [False]
+    team = workspace.team(1, world_size=2, settings="timeout_ms: 200\n")
+    assert team.run(finish_unlimited, None) == [False]
 
 
 def test_a_distributed_sampler_is_not_sharded_again(workspace):

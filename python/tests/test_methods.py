@@ -228,9 +228,8 @@ class TestReal:
         pair.join(Halfway(), Halfway())
         pair.train_until(lambda: pair.weights[1].min() > 0.01)
 
-        assert [worker.status()["decisions"]["method"] for worker in pair.workers] == [
-            "Halfway"
-        ] * 2
+        methods = [worker.status()["decisions"]["method"] for worker in pair.workers]
+        assert methods == ["Halfway"] * 2
         together(*(worker.final_merge for worker in pair.workers))
         first, second = pair.weights.tolist()
         assert first == second

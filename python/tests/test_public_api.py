@@ -102,10 +102,8 @@ def test_each_class_has_only_the_listed_members(name, members):
 
 @pytest.mark.parametrize(("name", "parameters"), PARAMETERS.items(), ids=list(PARAMETERS))
 def test_each_function_has_only_the_listed_parameters(name, parameters):
-    assert (
-        public(inspect.signature(pkgutil.resolve_name(f"dpwa.{name}")).parameters)
-        == parameters.split()
-    ), name
+    actual = public(inspect.signature(pkgutil.resolve_name(f"dpwa.{name}")).parameters)
+    assert actual == parameters.split()
 
 
 def test_join_rejects_a_misspelled_option():

@@ -156,10 +156,7 @@ class TestMachines:
             for bandwidth in (0.2, None)
         )
 
-        assert 0 < curve.bytes_sent[-1] <= 4 * 30 * 25_000 < unlimited.bytes_sent[-1], (
-            curve,
-            unlimited,
-        )
+        assert 0 < curve.bytes_sent[-1] <= 4 * 30 * 25_000 < unlimited.bytes_sent[-1]
         assert curve.steps[-1] > 1180
 
     @pytest.mark.parametrize("method", ["sparse", "ad-psgd", "all-reduce"])

@@ -159,9 +159,8 @@ def test_a_worker_that_is_closed_has_not_saved(create_workers, tmp_path):
     _, (_, second) = run_loops(workers, *(worker.steps(20) for worker in workers))
 
     workers[0].close()
-    assert second.save(tmp_path / "final", lambda path: Path(path).write_text("model")) == str(
-        tmp_path / "final"
-    )
+    saved_to = second.save(tmp_path / "final", lambda path: Path(path).write_text("model"))
+    assert saved_to == str(tmp_path / "final")
 
 
 @pytest.mark.versions

@@ -135,12 +135,8 @@ def test_cleared_optimizer_state_stays_empty_and_loaded_state_is_repaired():
         optimizer.load_state_dict(copy.deepcopy(saved))
         worker.step(0)
         assert worker.step(train(net, optimizer, scale=torch.nan)).model_was_replaced
-    assert {
-        x
-        for state in optimizer.state.values()
-        for value in state.values()
-        for x in value.flatten().tolist()
-    } == {0}
+    tensors = [value for state in optimizer.state.values() for value in state.values()]
+    assert {x for tensor in tensors for x in tensor.flatten().tolist()} == {0}
 
 
 # The simulated GPU has no sparse tensors.

@@ -52,9 +52,10 @@ def test_a_subclass_of_the_trainer_joins_with_options_from_the_environment(works
 
     (saver,) = assert_one_training(tmp_path, run, "out/model.safetensors")
     assert saver["local"] == 1
-    assert sorted(
+    written = sorted(
         file.name for name in ("first", "prepared") for file in tmp_path.glob(f"{name}-*")
-    ) == ["first-w1", "prepared-w1"]
+    )
+    assert written == ["first-w1", "prepared-w1"]
 
 
 @pytest.mark.slow
@@ -67,9 +68,8 @@ def test_a_worker_that_starts_after_a_short_first_stage_follows_into_the_second(
     assert run.returncode == 0, run.stdout
     assert [file.name for file in tmp_path.glob("result-*")] == ["result-w1"], run.stdout
     assert run.stdout.count("| Done: ") == 2, run.stdout
-    assert {
-        int(word) for file in tmp_path.glob("samples-*") for word in file.read_text().split()
-    } == set(range(16, unchanged.SAMPLES))
+    read = {int(word) for file in tmp_path.glob("samples-*") for word in file.read_text().split()}
+    assert read == set(range(16, unchanged.SAMPLES))
 
 
 @needs("transformers", "accelerate")

@@ -50,9 +50,8 @@ def train(tmp_path, framework):
             text=True,
             timeout=600,
         )
-        assert sorted(file.name for file in tmp_path.glob("report*")) == [
-            f"report{worker}.json" for worker in survivors
-        ], run.stdout
+        written = sorted(file.name for file in tmp_path.glob("report*"))
+        assert written == [f"report{worker}.json" for worker in survivors], run.stdout
         return [
             json.loads((tmp_path / f"report{worker}.json").read_text()) for worker in survivors
         ], run.stdout

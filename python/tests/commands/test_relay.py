@@ -227,9 +227,8 @@ def test_a_new_machine_continues_the_schedule_and_pull_gives_the_best_model_that
     os.kill(worker, signal.SIGKILL)
     first.wait(TIMEOUT)
 
-    assert machines.start("second", *line, "--fail").wait(TIMEOUT) == 1, Path(
-        "second.log"
-    ).read_text()
+    second = machines.start("second", *line, "--fail")
+    assert second.wait(TIMEOUT) == 1, Path("second.log").read_text()
 
     machines.await_line("second", "Its optimizer starts anew")
     rates = [float(word) for word in Path("second/rates").read_text().split()]

@@ -121,9 +121,8 @@ class Installation:
             )
             update = until(lambda: (latest := next(updates))["cluster"]["running"] == 2 and latest)
         assert update["notKept"] is None
-        assert [run["id"] for run in json.loads(read(url + "api/cluster"))["runs"]] == [
-            update["run"]
-        ]
+        recorded = [run["id"] for run in json.loads(read(url + "api/cluster"))["runs"]]
+        assert recorded == [update["run"]]
         assert json.loads(read(f"{url}api/runs/{update['run']}?points=10"))["times"]
         until(lambda: 'dpwa_up{dpwa_worker="w2"} 1' in read(url + "metrics"), every=0.1)
         dashboard.terminate()
@@ -146,9 +145,8 @@ def test_a_run_is_watched_recorded_and_ended_by_a_signal(installation):
     assert "coreclr" not in Path(f"/proc/{run.pid}/maps").read_text()
 
     nodes = installation.dpwa("status --timeout 60")["workers"]
-    assert [(node["state"], node["decisions"]["method"]) for node in nodes] == [
-        ("running", "ad-psgd")
-    ] * 2
+    states = [(node["state"], node["decisions"]["method"]) for node in nodes]
+    assert states == [("running", "ad-psgd")] * 2
     assert installation.dpwa("check --running --timeout 60")["ok"]
     assert installation.dpwa("top --rounds 1 --timeout 60")["running"] == 2
     assert (

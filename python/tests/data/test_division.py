@@ -39,9 +39,8 @@ class Shuffled(IterableDataset):
 @pytest.mark.parametrize("accumulation", [4, 2])
 def test_repeated_batches_stay_together_and_workers_get_different_ones(workspace, accumulation):
     results = workspace.team(2).run(train_on_repeats, accumulation, accumulation)
-    assert {number for batches in results for batch in batches[::4] for number in batch} == set(
-        range(960)
-    )
+    read = {number for batches in results for batch in batches[::4] for number in batch}
+    assert read == set(range(960))
     for batches in results:
         assert batches[::4][: len(batches) // 4] == batches[3::4]
         assert all(batch[::2] == batch[1::2] for batch in batches)

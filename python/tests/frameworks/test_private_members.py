@@ -156,12 +156,13 @@ class TestTables:
 
         ours = strategy.DpwaStrategy, bases.AllRanks, bases.OneProcess, events.RunEvents
         theirs = {*dir(DDPStrategy()), *dir(SingleDeviceStrategy()), *dir(CallbackHandler)}
-        assert [
+        overridden = [
             name
             for kind in ours
             for name in vars(kind)
             if PRIVATE.fullmatch(name) and name in theirs
-        ] == []
+        ]
+        assert overridden == []
 
 
 class TestVersions:

@@ -212,9 +212,8 @@ def assert_outputs_of_trainer(folder, result):
 
 
 def assert_outputs_of_lightning(folder):
-    assert {path.name for path in folder.glob("out/*")} - {"step=22.ckpt"} == {
-        f"step={step}.ckpt" for step in (5, 10, 15, 20)
-    }
+    written = {path.name for path in folder.glob("out/*")} - {"step=22.ckpt"}
+    assert written == {f"step={step}.ckpt" for step in (5, 10, 15, 20)}
 
 
 @pytest.fixture(

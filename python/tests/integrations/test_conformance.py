@@ -110,9 +110,8 @@ def test_early_stopping_in_one_worker_stops_all(framework, workspace):
         train, endless, replace(endless, stop_at=10)
     )
 
-    assert [(summary.outcome, summary.stopped_by) for summary in (first, second)] == [
-        ("stopped", "w2")
-    ] * 2
+    ends = [(summary.outcome, summary.stopped_by) for summary in (first, second)]
+    assert ends == [("stopped", "w2")] * 2
     assert "stopped early" in str(first)
     assert same == weights
     workspace.assert_saved(weights, framework)

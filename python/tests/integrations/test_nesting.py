@@ -21,12 +21,15 @@ PROGRAM = str(PROGRAMS / "probes.py")
 FINAL_FILES = {"lightning": "out/final.ckpt", "trainer": "out/model.safetensors"}
 
 
-def assert_probes_are_left_alone(workspace, framework, *options):
+@pytest.mark.slow
+@pytest.mark.parametrize("framework", FINAL_FILES)
+@pytest.mark.parametrize("options", [[], ["--explicit"]], ids=["unchanged", "explicit"])
+def test_probes_inside_a_training_train_locally(workspace, tmp_path, framework, options):
     run = workspace.launch_python(PROGRAM, framework, *options)
 
     assert run.returncode == 0, run.stdout
     probes = collections.Counter()
-    for file in workspace.folder.glob("probes-*"):
+    for file in tmp_path.glob("probes-*"):
         for place, *steps in map(json.loads, file.read_text().splitlines()):
             assert steps == [4, 4]
             probes[place] += 1
@@ -34,34 +37,12 @@ def assert_probes_are_left_alone(workspace, framework, *options):
     assert probes == {"start": 2, "early": 2, "w2": 1, "end": returning}
 
     read = collections.Counter(
-        int(word)
-        for file in workspace.folder.glob("samples-*")
-        for word in file.read_text().split()
+        int(word) for file in tmp_path.glob("samples-*") for word in file.read_text().split()
     )
     assert min(read[one] for one in range(unchanged.SAMPLES)) == unchanged.EPOCHS
     assert read.total() < 1.5 * unchanged.EPOCHS * unchanged.SAMPLES
-    results = [json.loads(file.read_text()) for file in workspace.folder.glob("result-*")]
-    assert results == [weights_in(workspace.folder / FINAL_FILES[framework])] * returning
-
-
-@pytest.mark.slow
-def test_probes_inside_an_unchanged_lightning_program_train_locally(workspace):
-    assert_probes_are_left_alone(workspace, "lightning")
-
-
-@pytest.mark.slow
-def test_probes_inside_an_unchanged_trainer_train_locally(workspace):
-    assert_probes_are_left_alone(workspace, "trainer")
-
-
-@pytest.mark.slow
-def test_probes_inside_a_trainer_with_dpwas_strategy_train_locally(workspace):
-    assert_probes_are_left_alone(workspace, "lightning", "--explicit")
-
-
-@pytest.mark.slow
-def test_probes_inside_a_prepared_trainer_train_locally(workspace):
-    assert_probes_are_left_alone(workspace, "trainer", "--explicit")
+    results = [json.loads(file.read_text()) for file in tmp_path.glob("result-*")]
+    assert results == [weights_in(tmp_path / FINAL_FILES[framework])] * returning
 
 
 def test_a_nested_trainer_cannot_be_a_worker_or_change_the_main_process(workspace):

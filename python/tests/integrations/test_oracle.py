@@ -386,11 +386,10 @@ def assert_same_samples(oracle, ours, summaries, has_restart):
 
 
 def assert_same_schedule(oracle, ours, ranks):
+    tolerance = 1.01 * RATE * ranks / STEPS
     expected = {position: rate for position, rate, _ in oracle.events(0, "step")}
     for position, rate, _ in ours.events(0, "step") + ours.events(1, "step"):
-        assert rate == pytest.approx(expected.get(position, 0), abs=1.01 * RATE * ranks / STEPS), (
-            f"at {position}"
-        )
+        assert rate == pytest.approx(expected.get(position, 0), abs=tolerance), position
 
 
 def assert_same_events(oracle, ours, has_restart):

@@ -79,14 +79,12 @@ def test_a_replacement_gives_the_result_of_an_undisturbed_run(
     main = results[min(results)]
 
     # Lightning itself begins a new version of its log when it resumes.
-    assert {
-        name for name in files if source != "checkpoint" or "version_1" not in name
-    } == expected_files
+    comparable = {name for name in files if source != "checkpoint" or "version_1" not in name}
+    assert comparable == expected_files
     assert main["best"] == oracle["best"]
     assert str(BEST) in oracle["best"]
-    assert [[step for step, _ in one["rates"]] for one in (oracle, main)] == [
-        [*range(EVERY, STEPS + 1, EVERY)]
-    ] * 2
+    logged_steps = [[step for step, _ in one["rates"]] for one in (oracle, main)]
+    assert logged_steps == [[*range(EVERY, STEPS + 1, EVERY)]] * 2
     for (_, expected), (_, rate) in zip(oracle["rates"][:-1], main["rates"]):
         # The steps of w2 may be on their way.
         assert rate == pytest.approx(expected, abs=RATE / TURN)

@@ -305,9 +305,10 @@ class TestObjective:
     def test_all_tokens_weigh_the_same_and_the_log_is_that_of_one_process(self, workspace):
         result = train(workspace, with_trainer, max_norm=1)
         assert_gradient(GRADIENT, result)
-        assert {
+        logged = {
             (round(entry["loss"], 3), round(entry["grad_norm"], 3)) for entry in result["log"]
-        } == {(2.625, 0.82)}
+        }
+        assert logged == {(2.625, 0.82)}
 
     @pytest.mark.slow
     @needs("transformers", "accelerate")

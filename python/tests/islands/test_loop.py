@@ -38,9 +38,8 @@ def test_ddp_and_fsdp2_islands_train_one_model(islands, tmp_path):
     assert [report["path"] for report in reports] == ["out/final.pt", "out/final.pt", None, None]
     assert reports[1]["state"] == reports[0]["state"]
     assert reports[3]["state"] == reports[2]["state"]
-    assert [(report["factor"], report["is_asynchronous"]) for report in reports] == [
-        (1, devices.DEVICE == "cuda")
-    ] * 4
+    settings = [(report["factor"], report["is_asynchronous"]) for report in reports]
+    assert settings == [(1, devices.DEVICE == "cuda")] * 4
     # The workers take their first batches in lockstep, and no two ranks read the same sample in
     # them.
     first = [word for file in tmp_path.glob("samples*") for word in file.read_text().split()[:40]]

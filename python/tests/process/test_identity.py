@@ -1,8 +1,5 @@
 """The rank of a worker, and the launcher from which it comes."""
 
-import os
-from unittest import mock
-
 import pytest
 import torch
 
@@ -12,14 +9,14 @@ from tests.support.processes import run_python
 from tests.support.waiting import together
 
 
-def test_the_rank_is_known_without_a_model():
+def test_the_rank_is_known_without_a_model(monkeypatch):
     assert dpwa.worker_info("w2", cluster(3)) == (1, 3, 0)
-    with (
-        mock.patch.dict(os.environ, RANK="5", WORLD_SIZE="2"),
-        pytest.raises(dpwa.ConfigurationError, match="RANK is 5"),
-    ):
-        dpwa.worker_info()
     assert dpwa.worker_info() == (0, 1, 0)
+
+    monkeypatch.setenv("RANK", "5")
+    monkeypatch.setenv("WORLD_SIZE", "2")
+    with pytest.raises(dpwa.ConfigurationError, match="RANK is 5"):
+        dpwa.worker_info()
 
 
 @pytest.mark.slow
@@ -53,6 +50,7 @@ def test_a_model_that_is_wrapped_over_all_workers_gets_a_warning(tmp_path):
         for rank in range(2)
     ]
     outputs = together(*(lambda text=text: run_python(text) for text in programs))
-    assert [
+    has_warned = [
         "over all 2 workers" in output or "over all 4 workers" in output for output in outputs
-    ] == [True, False]
+    ]
+    assert has_warned == [True, False]

@@ -4,7 +4,6 @@ import json
 import os
 import subprocess
 import sys
-from unittest import mock
 
 import pytest
 import torch
@@ -30,12 +29,12 @@ def averaged_names(**options):
 
 
 @needs()
-def test_the_environment_overrides_the_file_but_not_an_argument():
+def test_the_environment_overrides_the_file_but_not_an_argument(monkeypatch):
     config = cluster(2, "lr_factor: 0.5\n")
     assert factor_of_a_step(config_file=config) == 0.5
-    with mock.patch.dict(os.environ, DPWA_SCALE_LR="0"):
-        assert factor_of_a_step(config_file=config) == 1
-        assert factor_of_a_step(config_file=config, scale_lr=True) == 0.5
+    monkeypatch.setenv("DPWA_SCALE_LR", "0")
+    assert factor_of_a_step(config_file=config) == 1
+    assert factor_of_a_step(config_file=config, scale_lr=True) == 0.5
 
 
 @needs()
@@ -54,14 +53,15 @@ def test_the_command_line_overrides_the_environment_and_a_file_but_not_an_argume
     assert json.dumps({"default": 0.25, "scale_lr=False": 1.0}) in run.stdout + run.stderr
 
 
-def test_the_adapter_selects_tensors_by_variables_unless_it_has_arguments():
-    with mock.patch.dict(os.environ, DPWA_EXCLUDE="*.bias", DPWA_INCLUDE_FROZEN="1"):
-        assert averaged_names() == {"0.weight", "1.weight"}
-        assert averaged_names(exclude=[], include_frozen=False) == {"0.weight", "0.bias"}
+def test_the_adapter_selects_tensors_by_variables_unless_it_has_arguments(monkeypatch):
+    monkeypatch.setenv("DPWA_EXCLUDE", "*.bias")
+    monkeypatch.setenv("DPWA_INCLUDE_FROZEN", "1")
+    assert averaged_names() == {"0.weight", "1.weight"}
+    assert averaged_names(exclude=[], include_frozen=False) == {"0.weight", "0.bias"}
 
 
 @needs()
-def test_join_divides_the_data_by_variables_unless_it_has_arguments():
+def test_join_divides_the_data_by_variables_unless_it_has_arguments(monkeypatch):
     def batches_per_epoch(**options):
         net = nn.Linear(1, 1)
         optimizer = torch.optim.SGD(net.parameters(), 0.1)
@@ -70,25 +70,28 @@ def test_join_divides_the_data_by_variables_unless_it_has_arguments():
         loader.training.close()
         return len(loader)
 
-    with mock.patch.dict(os.environ, DPWA_DIVIDE_DATA="0"):
-        assert batches_per_epoch() == 12
-        assert batches_per_epoch(divide_data=True) == 6
-    with mock.patch.dict(os.environ, DPWA_DDP_RANKS="4"):
-        assert batches_per_epoch() == 3
-        assert batches_per_epoch(ddp_ranks=3) == 4
+    monkeypatch.setenv("DPWA_DIVIDE_DATA", "0")
+    assert batches_per_epoch() == 12
+    assert batches_per_epoch(divide_data=True) == 6
+    monkeypatch.delenv("DPWA_DIVIDE_DATA")
+    monkeypatch.setenv("DPWA_DDP_RANKS", "4")
+    assert batches_per_epoch() == 3
+    assert batches_per_epoch(ddp_ranks=3) == 4
 
 
 @needs()
-def test_an_integration_divides_the_accumulation_by_a_variable_unless_it_has_an_argument():
+def test_an_integration_divides_the_accumulation_by_a_variable_unless_it_has_an_argument(
+    monkeypatch,
+):
     from dpwa._integrations.session import Session
 
     def split(**options):
         session = Session(name="w1", config_file=cluster(2), **options)
         return session.split(4, session.divide(DataLoader(range(64)), seed=0), resumed=None)
 
-    with mock.patch.dict(os.environ, DPWA_DIVIDE_ACCUMULATION="0"):
-        assert split() == 1
-        assert split(divide_accumulation=True) == 2
+    monkeypatch.setenv("DPWA_DIVIDE_ACCUMULATION", "0")
+    assert split() == 1
+    assert split(divide_accumulation=True) == 2
 
 
 @needs()
@@ -105,20 +108,17 @@ def test_none_keeps_the_default_of_an_integration(exit_stack):
     assert "bias" in training.worker.core.exchanged
 
 
-def test_an_invalid_option_is_an_error():
-    with mock.patch.dict(os.environ, DPWA_SCALE_LR="0", DPWA_INCLUDE="a.*, b"):
-        assert with_environment() == {"scale_lr": False, "include": ["a.*", "b"]}
-    with (
-        mock.patch.dict(os.environ, DPWA_SCALE_LR="no"),
-        pytest.raises(dpwa.ConfigurationError, match="must be 0 or 1"),
-    ):
+def test_an_invalid_option_is_an_error(monkeypatch):
+    monkeypatch.setenv("DPWA_SCALE_LR", "0")
+    monkeypatch.setenv("DPWA_INCLUDE", "a.*, b")
+    assert with_environment() == {"scale_lr": False, "include": ["a.*", "b"]}
+    monkeypatch.setenv("DPWA_SCALE_LR", "no")
+    with pytest.raises(dpwa.ConfigurationError, match="must be 0 or 1"):
         with_environment()
 
 
 @pytest.mark.parametrize("text", ["-1", "0", "two"])
-def test_the_number_of_ddp_ranks_must_be_positive(text):
-    with (
-        mock.patch.dict(os.environ, DPWA_DDP_RANKS=text),
-        pytest.raises(dpwa.ConfigurationError, match="must be a positive integer"),
-    ):
+def test_the_number_of_ddp_ranks_must_be_positive(text, monkeypatch):
+    monkeypatch.setenv("DPWA_DDP_RANKS", text)
+    with pytest.raises(dpwa.ConfigurationError, match="must be a positive integer"):
         with_environment()

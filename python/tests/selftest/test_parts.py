@@ -1,8 +1,6 @@
 """The quick tests of the self-test. Those in test_command.py run the whole command."""
 
-import os
 from pathlib import Path
-from unittest import mock
 
 import pytest
 
@@ -29,27 +27,33 @@ class TestRules:
 
 
 class TestEnvironment:
-    def test_the_programs_stay_on_the_gpus_that_the_user_has_chosen(self):
-        with mock.patch.dict(os.environ, CUDA_VISIBLE_DEVICES="5,3,1"):
-            chosen = [create_environment(Path(), gpus)["CUDA_VISIBLE_DEVICES"] for gpus in range(3)]
+    def test_the_programs_stay_on_the_gpus_that_the_user_has_chosen(self, monkeypatch):
+        monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "5,3,1")
+        chosen = [create_environment(Path(), gpus)["CUDA_VISIBLE_DEVICES"] for gpus in range(3)]
         assert chosen == ["5,3,1", "5", "5,3"]
 
-    def test_a_log_loses_private_names_and_keeps_the_rest(self):
-        expected = {
-            'File "/data/project/env/lib/site-packages/torch/nn/init.py", line 3': 'File ".../torch/nn/init.py", line 3',
-            r'File "C:\Users\Ada Lovelace\env\site-packages\dpwa\loop.py"': r'File ".../dpwa\loop.py"',
-            "Cannot write to /home/ada": "Cannot write to .../<user>",
-            "PATH=/project/bin:/secret/lib": "PATH=.../bin:.../lib",
-            "w1 on node7, or node7.example.org": "w1 on <host>, or <host>",
-            "--join dpwa1-a_B-3": "--join <token>",
-            "adam, 3 MB/s, 1 / 2, docs/guides/gpus.md, https://pytorch.org/docs/": None,
-        }
-        with (
-            mock.patch.dict(os.environ, HOME="/home/ada"),
-            mock.patch("socket.gethostname", return_value="node7.example.org"),
-        ):
-            for log, shown in expected.items():
-                assert anonymize(log) == (shown or log)
+    @pytest.mark.parametrize(
+        ("log", "shown"),
+        [
+            (
+                'File "/data/project/env/lib/site-packages/torch/nn/init.py", line 3',
+                'File ".../torch/nn/init.py", line 3',
+            ),
+            (
+                r'File "C:\Users\Ada Lovelace\env\site-packages\dpwa\loop.py"',
+                r'File ".../dpwa\loop.py"',
+            ),
+            ("Cannot write to /home/ada", "Cannot write to .../<user>"),
+            ("PATH=/project/bin:/secret/lib", "PATH=.../bin:.../lib"),
+            ("w1 on node7, or node7.example.org", "w1 on <host>, or <host>"),
+            ("--join dpwa1-a_B-3", "--join <token>"),
+            ("adam, 3 MB/s, 1 / 2, docs/guides/gpus.md, https://pytorch.org/docs/", None),
+        ],
+    )
+    def test_a_log_loses_private_names_and_keeps_the_rest(self, monkeypatch, log, shown):
+        monkeypatch.setenv("HOME", "/home/ada")
+        monkeypatch.setattr("socket.gethostname", lambda: "node7.example.org")
+        assert anonymize(log) == (shown or log)
 
 
 @pytest.fixture
@@ -78,6 +82,6 @@ class TestJobs:
     def test_a_program_without_a_result_fails(self, failure_of):
         assert "without a result" in str(failure_of("os._exit(0)"))
 
-    def test_a_hanging_program_fails(self, failure_of):
-        with mock.patch.object(job, "STALL_SECONDS", 0):
-            assert "hangs" in str(failure_of("signal.pause()"))
+    def test_a_hanging_program_fails(self, failure_of, monkeypatch):
+        monkeypatch.setattr(job, "STALL_SECONDS", 0)
+        assert "hangs" in str(failure_of("signal.pause()"))

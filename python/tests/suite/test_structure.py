@@ -59,6 +59,7 @@ def test_no_module_imports_a_test_module(modules):
         imports = [
             node for node in ast.walk(tree) if isinstance(node, (ast.Import, ast.ImportFrom))
         ]
-        assert [
+        forbidden = [
             line for line in map(ast.unparse, imports) if re.search(r"\b(test_|conftest)", line)
-        ] == [], path
+        ]
+        assert forbidden == [], path

@@ -91,9 +91,8 @@ class Islands(Workspace):
         assert len({report["random"] for report in reports}) == len(summary.workers), (
             "the ranks of an island were seeded alike"
         )
-        assert [path.name for path in (self.folder / "out").glob("*" + Path(saved).suffix)] == [
-            saved
-        ]
+        written = [path.name for path in (self.folder / "out").glob("*" + Path(saved).suffix)]
+        assert written == [saved]
         expected = reports[0]["weights"]
         tensors = [one.tolist() for one in _tensors_in(self.folder / "out" / saved)]
         assert len(tensors) == len(expected)

@@ -43,7 +43,6 @@ class Kernels(Workspace):
         while not (found := re.search(pattern, text)):
             content = client.get_iopub_msg(timeout=TIMEOUT)["content"]
             text += content.get("text", "") + content.get("ename", "")
-            assert "ename" not in content or re.search(pattern, text), "\n".join(
-                [text, *content.get("traceback", ())]
-            )
+            traceback = "\n".join(content.get("traceback", ()))
+            assert "ename" not in content or re.search(pattern, text), f"{text}\n{traceback}"
         return found

@@ -39,9 +39,8 @@ class Machines(Workspace):
     def pull(self, *source):
         from safetensors import safe_open
 
-        assert self.start("home", "pull", *source, "../model.safetensors").wait(TIMEOUT) == 0, Path(
-            "home.log"
-        ).read_text()
+        pull = self.start("home", "pull", *source, "../model.safetensors")
+        assert pull.wait(TIMEOUT) == 0, Path("home.log").read_text()
         with safe_open("model.safetensors", "pt") as file:
             return file.metadata()["dpwa.final"], float(file.metadata()["dpwa.progress"])
 

@@ -21,7 +21,11 @@ def run_python(program, **variables):
 
 def run_on(kind, gpus, program, **variables):
     """Returns the output of a program that has simulated GPUs of its own."""
-    start = f"from tests.support import simulated_gpu\ngpu = simulated_gpu.install({kind!r}, {gpus})\nimport torch, dpwa\n"
+    start = (
+        "from tests.support import simulated_gpu\n"
+        f"gpu = simulated_gpu.install({kind!r}, {gpus})\n"
+        "import torch, dpwa\n"
+    )
     with mock.patch.dict(os.environ):
         os.environ.pop("CUDA_VISIBLE_DEVICES", None)
         return run_python(start + textwrap.dedent(program), **variables)

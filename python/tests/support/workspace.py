@@ -83,7 +83,7 @@ class Workspace:
         assert [number for number in range(count) if samples[number] < epochs] == []
 
     def assert_complete(self, results, framework="loop", count=960):
-        """The data were read, the schedule has ended, and all workers have the model that is saved."""
+        """The data were read, the schedule has ended, and all workers have the saved model."""
         self.assert_read(count)
         self.assert_saved(results[0][1], framework)
         for summary, weights, rate in results:

@@ -294,9 +294,8 @@ def check_training(tmp_path, method, exit_stack):
 
         # Page-locked memory that is read too early has NaNs, after which the engine would wait and
         # copy again.
-        assert [end.waits == 0 for end in ends] == [is_asynchronous] * 2, [
-            end.waits for end in ends
-        ]
+        waits = [end.waits for end in ends]
+        assert [count == 0 for count in waits] == [is_asynchronous] * 2, waits
 
     return check_training
 

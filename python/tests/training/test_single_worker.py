@@ -72,12 +72,13 @@ def test_a_training_changes_no_class_and_removes_its_hooks(optimizer, net):
         assert loader.batch_sampler == sampler
         # It loads without any module of ours.
         assert b"dpwa." not in pickle.dumps(scheduler)
-    assert [
+    remaining = [
         name
         for owner in owners
         for name, hooks in vars(owner).items()
         if name.endswith("_hooks") and hooks
-    ] == []
+    ]
+    assert remaining == []
     assert "step" not in vars(scheduler)
     # Plain data, for a checkpoint after the end.
     assert type(optimizer.param_groups[0]["dpwa"]) is str

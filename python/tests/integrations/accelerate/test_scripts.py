@@ -108,23 +108,6 @@ class TestOneRun:
         assert not re.search("STEPPED|Traceback", run.stdout)
 
 
-def assert_resumes(script, style):
-    script.train_alone()
-    script.launch("--kill", "w1", "w2")
-    assert script.notes("saves") == []
-    checkpoint = int(max(script.folder.glob("out/checkpoint-*")).name[-3:])
-    before = script.read_by().total()
-    for file in script.folder.glob("ready-*"):
-        file.unlink()
-    script.train("--resume", style)
-
-    script.assert_samples_of_one_process(most=1.6)
-    left = (STEPS - checkpoint) / STEPS * script.read_by("alone").total()
-    assert script.read_by().total() - before == pytest.approx(left, abs=0.3 * left)
-    assert script.files() == script.files("alone")
-    script.assert_one_model_is_saved(by="w1")
-
-
 @pytest.mark.scripts
 class TestHardRuns:
     def test_a_slow_main_process_behind_accelerate_launch_writes_the_files_of_one_process(
@@ -160,14 +143,23 @@ class TestHardRuns:
         assert len((tmp_path / "out/epoch-000").read_text().split()) == 1
         assert [save["step"] for save in script.notes("saves")] == [900]
 
-    def test_a_resume_keeps_the_batches_that_the_script_skips_with_continue(self, script):
-        assert_resumes(script, "continue")
+    @pytest.mark.parametrize("style", ["continue", "skip", "kohya"])
+    def test_a_resume_reads_the_rest_however_the_script_skips_its_batches(self, script, style):
+        """It uses ``continue`` or ``skip_first_batches``, or it counts from zero again."""
+        script.train_alone()
+        script.launch("--kill", "w1", "w2")
+        assert script.notes("saves") == []
+        checkpoint = int(max(script.folder.glob("out/checkpoint-*")).name[-3:])
+        before = script.read_by().total()
+        for file in script.folder.glob("ready-*"):
+            file.unlink()
+        script.train("--resume", style)
 
-    def test_a_resume_ignores_skip_first_batches(self, script):
-        assert_resumes(script, "skip")
-
-    def test_a_resume_continues_although_the_script_counts_from_zero(self, script):
-        assert_resumes(script, "kohya")
+        script.assert_samples_of_one_process(most=1.6)
+        left = (STEPS - checkpoint) / STEPS * script.read_by("alone").total()
+        assert script.read_by().total() - before == pytest.approx(left, abs=0.3 * left)
+        assert script.files() == script.files("alone")
+        script.assert_one_model_is_saved(by="w1")
 
     def test_a_run_resumes_from_the_checkpoint_of_one_process(self, script, tmp_path):
         script.train_alone()
@@ -202,32 +194,29 @@ class TestHardRuns:
         script.assert_samples_of_one_process()
 
 
-def assert_refused(script, deviation, reason, most_steps):
-    run = script.launch("--deviation", deviation)
-
-    assert run.returncode == 1, run.stdout
-    assert re.search(f"cannot run unchanged, because {reason}", run.stdout)
-    assert "Traceback" not in run.stdout
-    assert len(script.notes("steps", "w1")) <= 2 * most_steps
-    assert script.notes("saves") == []
-
-
 @pytest.mark.scripts
 class TestRefusals:
-    def test_a_cache_by_position(self, script):
-        assert_refused(script, "cache", "it looks up latents_cache by the position", most_steps=1)
+    @pytest.mark.parametrize(
+        ("deviation", "reason", "most_steps"),
+        [
+            ("cache", "it looks up latents_cache by the position", 1),
+            ("counts-batches", "its global_step does not count", 1),
+            ("epoch-scheduler", "it does not step its scheduler", 3),
+            ("fused-backward", "its global_step does not count", 2),
+            ("two-optimizers", "it has prepared 2 optimizers", 1),
+            ("own-average", "it updates own_average", 3),
+            ("dict-average", "it updates own_average", 3),
+            ("early-stop", "it has left its loop at step", 21),
+        ],
+    )
+    def test_a_script_that_deviates_from_the_template(self, script, deviation, reason, most_steps):
+        run = script.launch("--deviation", deviation)
 
-    def test_a_counter_of_batches(self, script):
-        assert_refused(script, "counts-batches", "its global_step does not count", most_steps=1)
-
-    def test_a_scheduler_that_is_not_stepped_with_the_optimizer(self, script):
-        assert_refused(script, "epoch-scheduler", "it does not step its scheduler", most_steps=3)
-
-    def test_an_optimizer_that_steps_within_the_backward_pass(self, script):
-        assert_refused(script, "fused-backward", "its global_step does not count", most_steps=2)
-
-    def test_two_optimizers(self, script):
-        assert_refused(script, "two-optimizers", "it has prepared 2 optimizers", most_steps=1)
+        assert run.returncode == 1, run.stdout
+        assert re.search(f"cannot run unchanged, because {reason}", run.stdout)
+        assert "Traceback" not in run.stdout
+        assert len(script.notes("steps", "w1")) <= 2 * most_steps
+        assert script.notes("saves") == []
 
     def test_several_processes_in_one_worker(self, script):
         torchrun = ["-m", "torch.distributed.run", "--standalone", "--nproc-per-node", "2", SCRIPT]
@@ -236,12 +225,3 @@ class TestRefusals:
         assert run.returncode == 1, run.stdout
         assert "consists of 2 processes" in run.stdout
         assert script.notes("saves") == []
-
-    def test_a_moving_average_by_hand(self, script):
-        assert_refused(script, "own-average", "it updates own_average", most_steps=3)
-
-    def test_a_moving_average_in_a_dict(self, script):
-        assert_refused(script, "dict-average", "it updates own_average", most_steps=3)
-
-    def test_a_script_that_stops_early_fails(self, script):
-        assert_refused(script, "early-stop", "it has left its loop at step", most_steps=21)

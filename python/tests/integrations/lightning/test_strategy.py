@@ -49,9 +49,8 @@ def test_a_scheduler_that_the_module_steps_itself_follows_the_run_if_it_is_stepp
 
 
 def test_a_checkpoint_of_one_plain_process_resumes_within_its_epoch(workspace):
-    assert workspace.team(1, world_size=2, settings="timeout_ms: 200\n").run(
-        resume_plain, None
-    ) == [len(NUMBERS) // 8 - 90]
+    steps = workspace.team(1, world_size=2, settings="timeout_ms: 200\n").run(resume_plain, None)
+    assert steps == [len(NUMBERS) // 8 - 90]
 
 
 def test_a_second_fit_trains_for_the_increase_in_the_limit(workspace):

@@ -55,13 +55,15 @@ def create_worker(tmp_path, exit_stack):
         ("", 1, 1),
     ],
 )
-def test_gpu_indices_give_way_only_to_the_one_gpu_of_the_worker(visible, device, expected):
+def test_gpu_indices_give_way_only_to_the_one_gpu_of_the_worker(
+    visible, device, expected, monkeypatch
+):
     from dpwa._patches.ultralytics import patch_devices
 
     module = SimpleNamespace(select_device=lambda device: device)
     patch_devices(module)
-    with mock.patch.dict(os.environ, CUDA_VISIBLE_DEVICES=visible):
-        assert module.select_device(device) == expected, (visible, device)
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible)
+    assert module.select_device(device) == expected
 
 
 def test_a_main_process_that_returns_keeps_the_better_best_of_its_stand_in(create_worker, tmp_path):
