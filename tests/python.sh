@@ -12,6 +12,7 @@
 #   bash tests/python.sh --scripts            unchanged Accelerate scripts with faults and resumes, and runs that must keep their result
 #   bash tests/python.sh --terminal           compares the output of real runs in tmux with its snapshots
 #   bash tests/python.sh --internet           trains with real workers on long and lossy paths; needs root and iproute2
+#   bash tests/python.sh --coverage           measures the package's coverage in the gate's tests, or in those that you select
 #   bash tests/python.sh PYTEST_ARGUMENT...   only some tests, such as: python/tests/test_loop.py -k saves
 #
 # Each mode selects its tests by the markers that python/pyproject.toml lists.
@@ -24,7 +25,9 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 python=$(bash tests/python-environment.sh)
 site=$PWD/artifacts/python
-case ${1-} in --oldest | --latest | --matrix | --qlora | --trainers | --scripts | --terminal | --internet) site+=${1#-} ;; esac  # they may run at once
+case ${1-} in        # these may run at once
+  --oldest | --latest | --matrix | --qlora | --trainers | --scripts | --terminal | --internet | --coverage) site+=${1#-} ;;
+esac
 export PYTHONPATH=$site OMP_NUM_THREADS=1 DPWA_TEST_FRAMEWORKS=required
 
 build() {
@@ -99,6 +102,24 @@ if [ "${1-}" = --internet ]; then
   unshare --net true 2> /dev/null && [ -w /dev/net/tun ] || { echo "skipped: long paths need network namespaces, and so root"; exit; }
   cat docs/*/*.md > "$site/text.txt"
   exec "$python" benchmarks/internet.py "$site/text.txt" --check
+fi
+if [ "${1-}" = --coverage ]; then
+  export COVERAGE_RCFILE=$PWD/python/pyproject.toml COVERAGE_FILE=$site/coverage COVERAGE_SOURCE=$site/dpwa
+  export COVERAGE_PROCESS_START=$COVERAGE_RCFILE        # each Python process measures itself, including the workers
+  status=0
+  if [ $# = 1 ]; then
+    DPWA_TEST_DEVICE=cpu pytest python/tests || status=$?
+    DPWA_TEST_DEVICE=simulated pytest python/tests -m gpu_gate || status=$?
+  else
+    pytest "${@:2}" || status=$?
+  fi
+  unset COVERAGE_PROCESS_START
+  report=artifacts/coverage/python
+  "$python" -m coverage combine --quiet
+  "$python" -m coverage html --quiet --directory "$report"
+  "$python" -m coverage report --show-missing > "$report/report.txt"
+  echo "Coverage of the Python package: $("$python" -m coverage report --format=total) % of its lines; see $report"
+  exit "$status"
 fi
 [ $# = 0 ] || exec "$python" -m pytest -m '' "$@"
 

@@ -97,6 +97,15 @@ def _work(pipe, rank, folder, config, barrier, event, function, arguments):
     try:
         result = function(Me(rank, barrier, event, is_oracle), *arguments)
         devices.assert_no_races()
+        _save_coverage()
         pipe.send((result, None))
     except Exception:
         pipe.send((None, traceback.format_exc() + Path(folder, f"output{rank}").read_text()))
+
+
+def _save_coverage():
+    """The test may kill this process as soon as it has the result."""
+    if "COVERAGE_PROCESS_START" in os.environ:
+        import coverage
+
+        coverage.Coverage.current().save()
