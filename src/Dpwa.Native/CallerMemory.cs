@@ -7,18 +7,16 @@ namespace Dpwa.Native;
 /// Tensors in the caller's memory. Their addresses hold for one call only, because PyTorch moves a parameter when it is assigned or
 /// changes its device. The caller's staging callback provides those that are needed.
 /// </summary>
-internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : IParameterSet, IDeviceQueue
+internal sealed unsafe class CallerMemory(TensorSelection selection) : IParameterSet, IDeviceQueue
 {
-    private readonly SplitLayout _segments = new(tensors);
-
     /// <summary>The checked memory of the tensors that the current call may use.</summary>
-    private readonly TensorMemory?[] _memory = new TensorMemory?[tensors.Count];
+    private readonly TensorMemory?[] _memory = new TensorMemory?[selection.Tensors.Count];
     private readonly nint[] _buffers = new nint[IDeviceQueue.MaxBuffers];
     private volatile int _bufferCount;
     private int _wantedBuffers = IDeviceQueue.MinBuffers;
     private NativeRange[] _ranges = [];
 
-    public ParameterLayout Layout => _segments.Layout;
+    public ParameterLayout Layout => selection.Layout;
 
     /// <summary>The staging callback; null in a simulation, whose tensors stay at one address.</summary>
     public NativeStaging* Staging { get; set; }
@@ -35,8 +33,9 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
 
     public Span<byte> Segment(int index)
     {
-        (int tensor, long offset, int length) = _segments[index];
-        TensorMemory memory = _memory[tensor] ?? throw new InvalidOperationException($"Tensor '{tensors[tensor].Name}' is not loaded.");
+        (int tensor, long offset, int length) = selection.Segment(index);
+        TensorMemory memory = _memory[tensor]
+            ?? throw new InvalidOperationException($"Tensor '{selection.Tensors[tensor].Name}' is not loaded.");
         return new(memory.Data + offset, length);
     }
 
@@ -89,8 +88,8 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
     /// memory.</exception>
     public void Use(TensorMemory* memory, int count)
     {
-        if (memory is null || count != tensors.Count)
-            throw new ArgumentException($"Expected {tensors.Count} tensors, but got {(memory is null ? 0 : count)}.");
+        if (memory is null || count != selection.Tensors.Count)
+            throw new ArgumentException($"Expected {selection.Tensors.Count} tensors, but got {(memory is null ? 0 : count)}.");
         for (int i = 0; i < count; i++)
             Accept(i, memory[i]);
     }
@@ -155,13 +154,13 @@ internal sealed unsafe class CallerMemory(IReadOnlyList<TensorInfo> tensors) : I
 
     private NativeRange Translated(TensorRange range)
     {
-        (int tensor, long offset, _) = _segments[range.Tensor];
+        (int tensor, long offset, _) = selection.Segment(range.Tensor);
         return new(tensor, offset + range.Start, range.Length);
     }
 
     private void Accept(int index, TensorMemory memory)
     {
-        TensorInfo tensor = tensors[index];
+        TensorInfo tensor = selection.Tensors[index];
         if (memory.Data is null || memory.Bytes != tensor.ByteLength)
         {
             throw new ArgumentException($"Tensor '{tensor.Name}' had {tensor.ByteLength} bytes when the worker was created, "

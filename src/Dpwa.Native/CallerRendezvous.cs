@@ -25,12 +25,13 @@ internal sealed class CallerRendezvous : IDisposable
     /// <summary>The token of the run that this process has started, or null.</summary>
     public string? Invitation { get; private set; }
 
-    public HeldRank? Rank { get; private set; }
+    /// <summary>The rendezvous, once the caller has got its variables.</summary>
+    public DpwaRendezvous? Joined { get; private set; }
 
     /// <summary>Returns the current rendezvous if it has the same arguments and is still valid, or else replaces it.</summary>
     public static CallerRendezvous For(RankWish wish, TimeSpan wait)
     {
-        if (Current?._wish != wish || Current.Rank is { Lost.IsCompleted: true } or { Stopped.IsCompleted: true })
+        if (Current?._wish != wish || Current.Joined is { HasLostRank: true })
             Current?.Dispose();
         return Current ??= new(wish, wait);
     }
@@ -43,7 +44,7 @@ internal sealed class CallerRendezvous : IDisposable
         if (!_joining.IsCompletedSuccessfully)
             Dispose();
         DpwaRendezvous run = _joining.GetAwaiter().GetResult();
-        Rank = run.Worker.Options.HeldRank;
+        Joined = run;
         return $"DPWA_NAME={run.Worker.Name}\nDPWA_RANK={run.Worker.Rank}\nDPWA_WORLD_SIZE={run.Worker.WorldSize}\n"
             + $"DPWA_CONFIG={run.ConfigFile}";
     }

@@ -46,7 +46,7 @@ internal sealed unsafe class CallerSimulation(NativeSimulation* simulation)
     {
         Ask(TrainerTask.Create, worker);
         ModelTensor[] tensors = NativeTensor.ReadAll(simulation->Tensors, simulation->Count);
-        var memory = new CallerMemory(new TensorSelector(new([], []), includesFrozen: true).Select(tensors).Tensors);
+        var memory = new CallerMemory(TensorSelection.Of(tensors, include: [], exclude: [], includesFrozen: true));
         memory.Use(simulation->Memory, simulation->Count);
         OptimizerKind optimizer = simulation->Optimizer;
         int ranks = Math.Max(1, simulation->DdpRanks);

@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
-using Dpwa.FinalMerge;
 using Dpwa.Hosting;
 
 namespace Dpwa.Native;
@@ -13,17 +12,15 @@ internal static unsafe partial class Exports
     private static long s_lastMerge;
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_stop")]
-    public static Status Stop(long worker, byte* reason) => Call(() => NativeWorker.Of(worker).Connection.Stop(Texts.Read(reason)));
+    public static Status Stop(long worker, byte* reason) => Call(() => WorkerOf(worker).Stop(Texts.Read(reason), suspends: false));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_suspend")]
-    public static Status Suspend(long worker, byte* reason) =>
-        Call(() => NativeWorker.Of(worker).Worker.Stop(Texts.Read(reason), suspends: true));
+    public static Status Suspend(long worker, byte* reason) => Call(() => WorkerOf(worker).Stop(Texts.Read(reason), suspends: true));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_final_merge")]
     public static Status FinalMerge(long worker, double wait, int isLeaving, long* merge) => OnModel(worker, own =>
     {
         ref long handle = ref At(merge);
-        own.IsInStep = false;
         if (own.Worker.Merge(wait < 0 ? null : TimeSpan.FromSeconds(wait), MaxWait, isLeaving != 0) is not { } done)
             return false;
         handle = Interlocked.Increment(ref s_lastMerge);
@@ -35,15 +32,14 @@ internal static unsafe partial class Exports
     public static Status GetMergeResult(long merge, nint* json) => Call(() => At(json) = Texts.Return(MergeJson.Of(MergeOf(merge))));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_begin_save")]
-    public static Status BeginSave(long merge, byte* path) => Call(() => MergeOf(merge).Saving?.Begin(PathOf(path)));
+    public static Status BeginSave(long merge, byte* path) => Call(() => MergeOf(merge).BeginSave(PathOf(path)));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_await_saver")]
     public static Status AwaitSaver(long merge, int* isDue) => Poll(() =>
     {
-        Saving? saving = MergeOf(merge).Saving;
-        if (saving?.TryAwaitTurn(MaxWait) == false)
+        if (MergeOf(merge).AwaitTurn(MaxWait) is not { } mustWrite)
             return false;
-        At(isDue) = saving is { IsDue: true } ? 1 : 0;
+        At(isDue) = mustWrite ? 1 : 0;
         return true;
     });
 
@@ -59,29 +55,31 @@ internal static unsafe partial class Exports
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_release_standbys")]
-    public static Status ReleaseStandbys(long worker, int trainsAgain) =>
-        Call(() => NativeWorker.Of(worker).Worker.Ended?.ReleaseStandbys(trainsAgain != 0));
+    public static Status ReleaseStandbys(long worker, int trainsAgain) => Call(() => WorkerOf(worker).ReleaseStandbys(trainsAgain != 0));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_keep_final_model")]
     public static Status KeepFinalModel(long worker) => OnModel(worker, static own =>
     {
-        own.Worker.Ended?.KeepFinalModel();
+        own.Worker.KeepFinalModel();
         return true;
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_linger")]
-    public static Status Linger(long worker) => Poll(() => NativeWorker.Of(worker).Worker.TryLinger(MaxWait));
+    public static Status Linger(long worker) => Poll(() => WorkerOf(worker).TryLinger(MaxWait));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_temporary_path")]
     public static Status TemporaryPath(long merge, byte* path, nint* temporary) =>
-        Call(() => At(temporary) = Texts.Return(SavingOf(merge).TemporaryFor(PathOf(path))));
+        Call(() => At(temporary) = Texts.Return(WriterOf(merge).TemporaryFor(PathOf(path))));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_confirm_save")]
     public static Status ConfirmSave(long merge, byte* path, byte* written, nint* chosen) => Call(() =>
-        At(chosen) = Texts.Return(SavingOf(merge).Confirm(written is null ? Texts.Read(path) ?? "" : PathOf(path), Texts.Read(written))));
+    {
+        string target = written is null ? Texts.Read(path) ?? "" : PathOf(path);
+        At(chosen) = Texts.Return(WriterOf(merge).ConfirmSave(target, Texts.Read(written)));
+    });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_fail_save")]
-    public static Status FailSave(long merge) => Call(() => MergeOf(merge).Saving?.Fail());
+    public static Status FailSave(long merge) => Call(() => MergeOf(merge).FailSave());
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_free_merge")]
     public static void FreeMerge(long merge) => Merges.TryRemove(merge, out _);
@@ -96,8 +94,8 @@ internal static unsafe partial class Exports
     private static MergeResult MergeOf(long number) =>
         Merges.GetValueOrDefault(number) ?? throw new InvalidOperationException("There is no such merge, or it has been freed.");
 
-    private static Saving SavingOf(long merge) => MergeOf(merge).Saving is { } saving && (saving.Saves || saving.Follows)
-        ? saving
+    private static MergeResult WriterOf(long merge) => MergeOf(merge) is var result && (result.Saves || result.Follows)
+        ? result
         : throw new InvalidOperationException("Another worker saves the model.");
 
     private static string PathOf(byte* path) =>

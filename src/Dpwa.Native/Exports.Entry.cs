@@ -1,6 +1,4 @@
 using System.Runtime.InteropServices;
-using Dpwa.Checkpoints;
-using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.StateTransfer;
 
@@ -36,14 +34,14 @@ internal static unsafe partial class Exports
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_set_fingerprints")]
     public static Status SetFingerprints(long worker, NativeFingerprint* fingerprints, int count) =>
-        Call(() => NativeWorker.Of(worker).Worker.Entry.Experiment.Set(SpanOf(fingerprints, count).ToArray().Select(
+        Call(() => WorkerOf(worker).Program.SetFingerprints(SpanOf(fingerprints, count).ToArray().Select(
             one => new Fingerprint(Defined<FingerprintKind>(one.Kind), Texts.Read(one.Name) ?? "", [.. SpanOf(one.Values, one.Count)]))));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_compare_checkpoints")]
     public static Status CompareCheckpoints(long worker, NativeCheckpoint* loaded, NativeCheckpoint* other) => Call(() =>
     {
         DateTime writtenAt = DateTime.UnixEpoch.AddSeconds(At(other).WrittenAt);
-        NativeWorker.Of(worker).Worker.Entry.Rollback.Compare(Describe(At(loaded)), Describe(At(other)), writtenAt);
+        WorkerOf(worker).Checkpoints.Compare(At(loaded).Read(), At(other).Read(), writtenAt);
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_find_run")]
@@ -59,7 +57,6 @@ internal static unsafe partial class Exports
     {
         if (own.Worker.Enter(MaxWait) is not { } joined)
             return false;
-        own.Worker.Loop.Progress.Refresh();
         At(received) = joined switch
         {
             { HasStaleAverages: true } => Received.StaleAverages,
@@ -71,32 +68,18 @@ internal static unsafe partial class Exports
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_publish_state")]
     public static Status PublishState(long worker, int part, byte* state) =>
-        Call(() => NativeWorker.Of(worker).Worker.Entry.Publish(Defined<ProgramPart>(part), Texts.Read(state) ?? ""));
+        Call(() => WorkerOf(worker).Program.Publish(Defined<ProgramPart>(part), Texts.Read(state) ?? ""));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_take_state")]
     public static Status TakeState(long worker, int part, nint* state) =>
-        Call(() => At(state) = Texts.Return(NativeWorker.Of(worker).Worker.Entry.Take(Defined<ProgramPart>(part))));
+        Call(() => At(state) = Texts.Return(WorkerOf(worker).Program.Take(Defined<ProgramPart>(part))));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_publish_main_state")]
-    public static Status PublishMainState(long worker, double progress, byte* text) => Call(() =>
-    {
-        var state = new MainState(progress, 0, Texts.Read(text) ?? "");
-        if (!state.IsValid)
-            throw new ArgumentException($"The progress must be from 0 to 1, and the text up to {MainState.MaxLength} ASCII characters.");
-        NativeWorker.Of(worker).Worker.PublishMainState(state);
-    });
+    public static Status PublishMainState(long worker, double progress, byte* text) =>
+        Call(() => WorkerOf(worker).Program.PublishMainState(progress, Texts.Read(text) ?? ""));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_read_main_state")]
-    public static Status ReadMainState(long worker, nint* text) =>
-        Call(() => At(text) = Texts.Return(NativeWorker.Of(worker).Worker.Parts.Heartbeats.View.MainState?.Text));
-
-    private static FoundCheckpoint Describe(in NativeCheckpoint checkpoint)
-    {
-        string name = Texts.Read(checkpoint.Name) ?? "";
-        if (Texts.Read(checkpoint.State) is not { Length: > 0 } state)
-            return new(name, Source: default, checkpoint.Steps);
-        return RunCheckpoint.Describe(name, SavedState.Read(state)) ?? throw new ArgumentException($"The state of {name} is corrupted.");
-    }
+    public static Status ReadMainState(long worker, nint* text) => Call(() => At(text) = Texts.Return(WorkerOf(worker).Program.MainState));
 
     private static T Defined<T>(int value)
         where T : unmanaged, Enum => Enum.IsDefined(*(T*)&value) ? *(T*)&value : throw new ArgumentException($"Unknown constant {value}.");

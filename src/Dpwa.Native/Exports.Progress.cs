@@ -1,6 +1,4 @@
 using System.Runtime.InteropServices;
-using Dpwa.Membership;
-using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Training;
 
@@ -13,50 +11,35 @@ internal static unsafe partial class Exports
     public static Status BeginPlan(long worker, NativePlan* plan) => OnModel(worker, own =>
     {
         own.Worker.BeginPlan(At(plan).Read());
-        own.IsLoopNew = plan->Length > 0;
         return true;
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_progress")]
-    public static Status GetProgress(long worker, NativePosition* position) =>
-        Call(() => At(position) = new(NativeWorker.Of(worker).Worker));
+    public static Status GetProgress(long worker, NativePosition* position) => Call(() => At(position) = new(WorkerOf(worker).View));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_next_batch")]
     public static Status NextBatch(long worker, long* indices, int* count) => OnModel(worker, own =>
     {
-        TrainingLoop loop = own.PlannedLoop;
-        if (own.Worker.Continues(MaxWait) is not { } continues)
+        if (own.Worker.NextBatch<long>(MaxWait) is not { } batch)
             return false;
-        if (own.IsLoopNew && !continues && !own.Worker.Parts.Watch.IsEnding)
-            own.Worker.Log.LoopIsEmpty();
-        own.IsLoopNew = false;
-        At(count) = 0;
-        if (continues)
-        {
-            PlanRequest request = loop.Plan.Request!;
-            DrawnBatch drawn = loop.Batches.Draw(request.Batch);
-            loop.Batches.Consume();
-            long[] batch = request.Samples == 0 ? [0] : EpochOrder.IndicesOf<long>(drawn, request.Samples);
-            batch.CopyTo(SpanOf(indices, request.Batch));
-            *count = batch.Length;
-        }
-
+        batch.CopyTo(SpanOf(indices, batch.Length));
+        At(count) = batch.Length;
         return true;
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_draw")]
-    public static Status Draw(long worker, long* positions, int count, NativeBatch* batch) => OnLoop(worker, loop =>
+    public static Status Draw(long worker, long* positions, int count, NativeBatch* batch) => OnBatches(worker, batches =>
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(count, 1);
-        At(batch).Set(SpanOf(positions, count), loop.Batches.DrawInOrder(count));
+        At(batch).Set(SpanOf(positions, count), batches.DrawInOrder(count));
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_shard_ended")]
-    public static Status ShardEnded(long worker, long length) => OnLoop(worker, loop =>
+    public static Status ShardEnded(long worker, long length) => OnBatches(worker, batches =>
     {
         ArgumentOutOfRangeException.ThrowIfNegative(length);
         ArgumentOutOfRangeException.ThrowIfGreaterThanOrEqual(length, TrainingPlan.MaxSamples);
-        loop.Batches.ShardEnded(length);
+        batches.ShardEnded(length);
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_shuffle")]
@@ -72,22 +55,18 @@ internal static unsafe partial class Exports
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_discard")]
-    public static Status Discard(long worker, int consumed, int includingConsumed) => OnLoop(worker, loop =>
+    public static Status Discard(long worker, int consumed, int includingConsumed) => OnBatches(worker, batches =>
     {
-        for (int batch = 0; batch < consumed; batch++)
-            loop.Batches.Consume();
-        loop.Batches.Discard(includingConsumed != 0);
+        batches.Count(consumed);
+        batches.Discard(includingConsumed != 0);
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_skip")]
-    public static Status Skip(long worker, int samples, int isHeld) => OnLoop(worker, loop => loop.Batches.Skip(samples, isHeld != 0));
+    public static Status Skip(long worker, int samples, int isHeld) =>
+        OnBatches(worker, batches => batches.Skip(samples, isHeld != 0));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_describe_data")]
-    public static Status DescribeData(long worker, NativeHashes* hashes) => Call(() =>
-    {
-        DataHashes read = At(hashes).Read();
-        NativeWorker.Of(worker).Worker.DescribeData(_ => read);
-    });
+    public static Status DescribeData(long worker, NativeHashes* hashes) => Call(() => WorkerOf(worker).Program.Data = At(hashes).Read());
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_schedule_end")]
     public static Status GetScheduleEnd(double declared, double* rates, int count, double* end) =>
@@ -112,10 +91,10 @@ internal static unsafe partial class Exports
     });
 
     /// <summary>Calls a function that needs a plan, but not the model.</summary>
-    private static Status OnLoop(long worker, Action<TrainingLoop> function) =>
+    private static Status OnBatches(long worker, Action<BatchQueue> function) =>
         Poll(() => NativeWorker.Of(worker).Use(mayUseModel: false, own =>
     {
-        function(own.PlannedLoop);
+        function(own.Worker.Batches);
         return true;
     }));
 }

@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using Dpwa.Training;
 
 namespace Dpwa.Native;
 
@@ -7,13 +6,13 @@ namespace Dpwa.Native;
 internal static unsafe partial class Exports
 {
     [UnmanagedCallersOnly(EntryPoint = "dpwa_update_send")]
-    public static Status UpdateSend(long worker, double loss) => OnModel(worker, own => own.Worker.TrySend(loss, MaxWait));
+    public static Status UpdateSend(long worker, double loss) => OnModel(worker, own => own.Worker.BeginStep(loss, MaxWait));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_update_wait")]
     public static Status UpdateWait(long worker, double loss, NativeResult* result) => OnModel(worker, own =>
     {
         ref NativeResult target = ref At(result);
-        if (own.Worker.Wait(loss, MaxWait) is not { } done)
+        if (own.Worker.EndStep(loss, MaxWait) is not { } done)
             return false;
         target = new(done);
         return true;
@@ -29,33 +28,15 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_step")]
     public static Status Step(long worker, NativeStep* step) => OnModel(worker, own =>
     {
-        CountBatches(own.Worker.Loop, ref At(step));
-        own.Worker.Parts.Sessions.Role.HasTracker = step->HasTracker != 0;
-        if (own.IsInStep && own.Worker.Wait(step->Loss, MaxWait) is null)
+        if (own.Worker.Step(At(step).TakeInput(), MaxWait) is not { } report)
             return false;
-        own.IsInStep = false;
-        if (own.Worker.Continues(MaxWait) is not { } continues)
-            return false;
-        step->Set(own.Worker, continues);
+        step->Set(report, own.Worker.View);
 
         // The program saves its checkpoints after this call, when the clock has already counted the next step.
-        own.StateAfterStep = own.Worker.CaptureState();
-        if (continues)
-            own.Connection.UpdateSend(step->Loss);
-        own.IsInStep = continues;
+        own.StateAfterStep = own.Worker.Checkpoints.Capture();
+        if (report.Continues)
+            own.Worker.BeginStep(step->Loss, Timeout.InfiniteTimeSpan);
         step->HasMessages = CallerLog.Instance.IsEmpty ? 0 : 1;
         return true;
     });
-
-    /// <summary>Clears the counts, so that a call that is repeated does not count them again.</summary>
-    private static void CountBatches(TrainingLoop loop, ref NativeStep step)
-    {
-        if (step.Counted > 0 && loop.Plan.Request is not null)
-            loop.Batches.CountChosen(step.Counted);
-        for (; step.Consumed > 0; step.Consumed--)
-            loop.Batches.Consume();
-        loop.Batches.AddTokens(Math.Max(0, step.Tokens));
-        step.Counted = 0;
-        step.Tokens = 0;
-    }
 }

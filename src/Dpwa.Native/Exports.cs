@@ -3,10 +3,10 @@ using System.Runtime.InteropServices;
 using System.Text;
 using Dpwa.Checkpoints;
 using Dpwa.Configuration.Launchers;
+using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Replication;
 using Dpwa.Simulation;
-using Dpwa.Tensors.Selection;
 using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Native;
@@ -40,10 +40,10 @@ internal static unsafe partial class Exports
     public static Status GetWorkerInfo(NativeOptions* options, int* rank, int* worldSize, int* localRank) => Call(() =>
     {
         ref int localRankResult = ref At(localRank);
-        (DataShard shard, int local) = CallerWorker.Find(At(options));
-        localRankResult = local;
-        At(rank) = shard.Rank;
-        At(worldSize) = shard.WorldSize;
+        WorkerInfo info = CallerWorker.Find(At(options));
+        localRankResult = info.LocalRank;
+        At(rank) = info.Rank;
+        At(worldSize) = info.WorldSize;
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_environment_options")]
@@ -59,7 +59,7 @@ internal static unsafe partial class Exports
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_accepts")]
     public static Status Accepts(long worker, byte* name, int* isAccepted) =>
-        Call(() => At(isAccepted) = NativeWorker.Of(worker).Filter.Accepts(Texts.Read(name) ?? "") ? 1 : 0);
+        Call(() => At(isAccepted) = NativeWorker.Of(worker).Selection.Accepts(Texts.Read(name) ?? "") ? 1 : 0);
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_arrived")]
     public static Status Arrived(long worker, long ticket) => Call(() => NativeWorker.Of(worker).Memory.Arrived?.Invoke(ticket));
@@ -69,15 +69,12 @@ internal static unsafe partial class Exports
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_save")]
     public static Status Save(long worker, nint* state) =>
-        Call(() => At(state) = Texts.Return(SavedState.Write(NativeWorker.Of(worker).ExportState())));
+        Call(() => At(state) = Texts.Return(NativeWorker.Of(worker).ExportState().ToText()));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_load")]
     public static Status Load(long worker, byte* state) => OnModel(worker, own =>
     {
-        // A worker that rolls back keeps its clock. Otherwise, it would look stale and copy the discarded model back from a peer.
-        CheckpointState saved = SavedState.Read(Texts.Read(state));
-        if (!own.Worker.Runtime.HasBegun)
-            own.Worker.ImportState(saved);
+        own.Worker.Checkpoints.Import(CheckpointState.Parse(Texts.Read(state)));
         return true;
     });
 
@@ -86,23 +83,18 @@ internal static unsafe partial class Exports
         byte* path, NativeTensor* tensors, int count, int takesAverage, int isStrict, TensorMemory* memory) => Call(() =>
     {
         ArgumentNullException.ThrowIfNull(memory);
-        ModelTensor[] model = NativeTensor.ReadAll(tensors, count);
-        using var file = new CheckpointFile(Texts.Read(path)!);
-        WeightsFile.Load(file, model, Target, takesAverage != 0, isStrict != 0);
+        WeightsFile.Load(Texts.Read(path)!, NativeTensor.ReadAll(tensors, count), MemoryOf, takesAverage != 0, isStrict != 0);
 
-        LiveTensor Target(int index)
+        nint MemoryOf(int index, long bytes)
         {
-            var stored = StoredTensor.Of(model[index]);
-            memory[index].Bytes = stored.ByteLength;
-            return new(stored, Fill, Fill);
-
-            void Fill(CopyElements copy) => LiveTensor.Copy((nint)memory[index].Data, stored.ByteLength, copy);
+            memory[index].Bytes = bytes;
+            return (nint)memory[index].Data;
         }
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_status")]
     public static Status GetStatus(long worker, nint* json) =>
-        Call(() => At(json) = Texts.Return(Encoding.UTF8.GetString(NativeWorker.Of(worker).Connection.Status.Encode())));
+        Call(() => At(json) = Texts.Return(Encoding.UTF8.GetString(WorkerOf(worker).View.Status.Encode())));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_simulate")]
     public static Status Simulate(NativeSimulation* simulation, NativePoint* points) => Call(() =>
@@ -117,6 +109,9 @@ internal static unsafe partial class Exports
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_log")]
     public static nint Log() => Texts.ReturnMessage(CallerLog.Instance.Next());
+
+    /// <summary>Returns a worker for a call that does not use its model.</summary>
+    private static Worker WorkerOf(long number) => NativeWorker.Of(number).Worker;
 
     /// <summary>Dereferences an argument that must not be NULL.</summary>
     private static ref T At<T>(T* pointer, [CallerArgumentExpression(nameof(pointer))] string name = "")

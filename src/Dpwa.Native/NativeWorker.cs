@@ -2,7 +2,6 @@ using System.Collections.Concurrent;
 using Dpwa.Hosting;
 using Dpwa.Replication;
 using Dpwa.Tensors.Selection;
-using Dpwa.Training;
 
 namespace Dpwa.Native;
 
@@ -17,25 +16,13 @@ internal sealed unsafe class NativeWorker : IDisposable
     private readonly Lock _call = new();
     private Lazy<CheckpointState>? _stateBeforeCall;
 
-    public required DpwaConnection Connection { get; init; }
-
-    public Worker Worker => Connection.Worker;
-
-    /// <exception cref="InvalidOperationException">The caller has declared no plan.</exception>
-    public TrainingLoop PlannedLoop =>
-        Worker.Loop.Plan.Request is null ? throw new InvalidOperationException("Call dpwa_begin_plan first.") : Worker.Loop;
+    public required Worker Worker { get; init; }
 
     public required CallerMemory Memory { get; init; }
 
-    public required NameFilter Filter { get; init; }
+    public required TensorSelection Selection { get; init; }
 
     public CallerMethod? Method { get; init; }
-
-    /// <summary>Whether a plan has begun, and its loop has not asked for a step yet.</summary>
-    public bool IsLoopNew { get; set; }
-
-    /// <summary>Whether <c>dpwa_step</c> has begun a step, and not ended it.</summary>
-    public bool IsInStep { get; set; }
 
     /// <summary>The state between the last two steps; null unless <c>dpwa_step</c> was the last call that may use the model.</summary>
     public Lazy<CheckpointState>? StateAfterStep { get; set; }
@@ -51,30 +38,25 @@ internal sealed unsafe class NativeWorker : IDisposable
     {
         if (options.Staging is null || options.Staging->Copy is null || options.Staging->Tensors is null)
             throw new ArgumentException("The staging callback or its tensors are missing.");
-        var filter = new NameFilter(Texts.ReadLines(options.Include), Texts.ReadLines(options.Exclude));
-        TensorSelection selection = new TensorSelector(filter, options.IncludeFrozen != 0).Select(tensors);
+        var selection =
+            TensorSelection.Of(tensors, Texts.ReadLines(options.Include), Texts.ReadLines(options.Exclude), options.IncludeFrozen != 0);
         var indices = new Dictionary<ModelTensor, int>(
             tensors.Select(KeyValuePair.Create<ModelTensor, int>), ReferenceEqualityComparer.Instance);
-        var memory = new CallerMemory(selection.Tensors);
+        var memory = new CallerMemory(selection);
         CallerMethod? method = options.CustomMethod is null ? null : new(options.CustomMethod, instance: 0);
-        var worker = new NativeWorker
-        {
-            Connection = CallerWorker.Join(options, memory, method),
-            Method = method,
-            Memory = memory,
-            Filter = filter,
-        };
+        Worker worker = CallerWorker.Start(options, method);
+        worker.Bind(memory);
         memory.Staging = options.Staging;
-        worker.Worker.Log.WarnOf(selection);
+        selection.Warn(worker.Log);
         uses.Clear();
-        foreach (SelectedTensor selected in selection.Model)
-            uses[indices[selected.Tensor]] = TensorUse.Exchanged;
+        foreach (ModelTensor exchanged in selection.Exchanged)
+            uses[indices[exchanged]] = TensorUse.Exchanged;
         foreach (ModelTensor frozen in selection.Frozen)
             uses[indices[frozen]] = TensorUse.Frozen;
         foreach (ModelTensor buffer in selection.OwnBuffers)
             uses[indices[buffer]] = TensorUse.OwnBuffer;
         long number = Interlocked.Increment(ref s_last);
-        All[number] = worker;
+        All[number] = new NativeWorker { Worker = worker, Method = method, Memory = memory, Selection = selection };
         return number;
     }
 
@@ -123,11 +105,11 @@ internal sealed unsafe class NativeWorker : IDisposable
 
     public void Dispose()
     {
-        Connection.Dispose();
+        Worker.Dispose();
         Method?.Close();
 
         // Model-sized arrays are freed only by a full collection, which would never happen, because the caller allocates elsewhere.
-        if (Worker.Parts is { Endpoint.Memory: null, Model.Parts.Replica.Bytes: >= MuchMemory })
+        if (Worker.View.ManagedModelBytes >= MuchMemory)
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
     }
 
@@ -135,7 +117,7 @@ internal sealed unsafe class NativeWorker : IDisposable
     {
         try
         {
-            return StateAfterStep ?? Worker.CaptureState();
+            return StateAfterStep ?? Worker.Checkpoints.Capture();
         }
         catch (InvalidOperationException) when (_stateBeforeCall is not null)
         {

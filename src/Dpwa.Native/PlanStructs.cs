@@ -1,6 +1,7 @@
 using Dpwa.Hosting;
 using Dpwa.Membership;
 using Dpwa.Progress;
+using Dpwa.Replication;
 using Dpwa.Training;
 
 namespace Dpwa.Native;
@@ -74,20 +75,20 @@ internal struct NativePlan
 }
 
 /// <summary><c>struct dpwa_position</c></summary>
-internal struct NativePosition(Worker worker)
+internal struct NativePosition(TrainingView run)
 {
-    public int Rank = worker.Parts.Start.Shard.Rank;
-    public int WorldSize = worker.Parts.Start.Shard.WorldSize;
-    public double Clock = worker.Runtime.Clock;
-    public double Progress = worker.Loop.Progress.Fraction ?? -1;
-    public long Steps = worker.Loop.Plan.Steps;
-    public double Step = worker.Loop.Progress.Metrics.Step;
-    public double Epoch = worker.Loop.Progress.Metrics.Epoch;
-    public long Samples = worker.Loop.Progress.Metrics.Samples;
-    public long Tokens = worker.Loop.Progress.Metrics.Tokens;
-    public long LossSteps = worker.Loop.Progress.Metrics.LossSteps;
-    public double LossSum = worker.Loop.Progress.Metrics.LossSum;
-    public int IsEnding = worker.Parts.Watch.IsEnding ? 1 : 0;
+    public int Rank = run.Rank;
+    public int WorldSize = run.WorldSize;
+    public double Clock = run.Clock;
+    public double Progress = run.Progress ?? -1;
+    public long Steps = run.PlannedSteps;
+    public double Step = run.Metrics.Step;
+    public double Epoch = run.Metrics.Epoch;
+    public long Samples = run.Metrics.Samples;
+    public long Tokens = run.Metrics.Tokens;
+    public long LossSteps = run.Metrics.LossSteps;
+    public double LossSum = run.Metrics.LossSum;
+    public int IsEnding = run.IsEnding ? 1 : 0;
 }
 
 /// <summary><c>struct dpwa_slope</c></summary>
@@ -120,15 +121,31 @@ internal struct NativeStep
     public int HasTracker;
     public int StandsIn;
 
-    public void Set(Worker worker, bool continues)
+    /// <summary>Returns the caller's members, and clears the counts, so that a call that is repeated does not count them again.</summary>
+    public StepInput TakeInput()
     {
-        Continues = continues ? 1 : 0;
-        IsMain = worker.Parts.Sessions.Role.IsMain ? 1 : 0;
-        StandsIn = worker.Parts.Sessions.Role.IsTemporary ? 1 : 0;
-        HasSchedules = worker.Entry.HasSchedules ? 1 : 0;
-        RelativeSize = worker.Parts.Heartbeats.View.RelativeSize;
-        Scale = worker.Loop.Scale(Optimizer, ScalingMode, Slope.Read());
-        Position = new(worker);
+        var input = new StepInput(Loss, Optimizer, ScalingMode, Slope.Read())
+        {
+            DrawnBatches = Consumed,
+            ChosenSamples = Counted,
+            Tokens = Tokens,
+            HasTracker = HasTracker != 0,
+        };
+        Consumed = 0;
+        Counted = 0;
+        Tokens = 0;
+        return input;
+    }
+
+    public void Set(in StepReport report, TrainingView run)
+    {
+        Continues = report.Continues ? 1 : 0;
+        IsMain = report.IsMain ? 1 : 0;
+        StandsIn = report.StandsIn ? 1 : 0;
+        HasSchedules = report.HasSchedules ? 1 : 0;
+        RelativeSize = report.RelativeSize;
+        Scale = report.Scale;
+        Position = new NativePosition(run);
     }
 }
 
@@ -146,19 +163,12 @@ internal struct NativeBatch
 
     public void Set(Span<long> positions, DrawnBatch batch)
     {
-        Count = 0;
-        Seed = batch.Plan.Seed;
-        FirstBatch = batch.Plan.Batch;
+        Count = batch.CopyPositionsTo(positions);
+        (Seed, FirstBatch, Shards) = batch.Order;
         Fresh = batch.Fresh;
         Shard = batch.Shard;
-        Shards = batch.Plan.Shards;
         ShardLength = batch.ShardLength;
         FirstUnread = batch.FirstUnread;
-        foreach ((long first, int count) in batch.Samples)
-        {
-            for (int i = 0; i < count; i++)
-                positions[Count++] = first + i;
-        }
     }
 }
 
@@ -178,6 +188,9 @@ internal unsafe struct NativeCheckpoint
     public byte* State;
     public long Steps;
     public double WrittenAt;
+
+    public readonly (string Name, CheckpointState? State, long Steps) Read() =>
+        (Texts.Read(Name) ?? "", Texts.Read(State) is { Length: > 0 } text ? CheckpointState.Parse(text) : null, Steps);
 }
 
 /// <summary><c>struct dpwa_hashes</c></summary>

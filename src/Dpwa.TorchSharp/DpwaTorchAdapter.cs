@@ -131,11 +131,10 @@ public sealed class DpwaTorchAdapter : IDisposable
         try
         {
             Connection = join(_parameters);
-            Order = WorldSize > 1 ? Connection.Worker.NewCheckpointOrder() : null;
-            _parameters.Log = Connection.Worker.Log;
+            _parameters.Log = Worker.Log;
             if (WorldSize > 1 && typeof(Tensor).Assembly.GetCustomAttribute<DebuggableAttribute>() is not { IsJITOptimizerDisabled: true })
-                Connection.Worker.Log.TorchSharpIsUnprotected();
-            _comparison = new(net, new(torchOptions.Include, torchOptions.Exclude), Connection);
+                Worker.Log.TorchSharpIsUnprotected();
+            _comparison = new(net, Selection, Worker);
             WeightsLoaded();
         }
         catch
@@ -149,8 +148,9 @@ public sealed class DpwaTorchAdapter : IDisposable
     /// <summary>The underlying connection. It has the progress of the run, the state of the peers, and early stopping.</summary>
     public DpwaConnection Connection { get; }
 
-    /// <summary>The order of the checkpoints; null without peers.</summary>
-    internal CheckpointOrder? Order { get; }
+    internal Worker Worker => Connection.Worker;
+
+    internal TensorSelection Selection => _parameters.Selection;
 
     /// <summary>The tensors of the moving averages.</summary>
     internal IEnumerable<(string Name, Tensor Tensor)> Averages =>
@@ -230,7 +230,7 @@ public sealed class DpwaTorchAdapter : IDisposable
         Connection.UpdateSend(loss);
         WarnOfChanges(_frozen.Step(), _buffers.Step());
         foreach (FollowedScheduler scheduler in Schedulers)
-            scheduler.Follow(Connection);
+            scheduler.Follow(Worker);
         _comparison.BeforeStep();
     }
 
@@ -303,6 +303,13 @@ public sealed class DpwaTorchAdapter : IDisposable
         _parameters.Dispose();
     }
 
+    /// <summary>Ends a step like <see cref="UpdateWait"/> if one is under way, and returns the engine's report for the next.</summary>
+    internal StepReport EndStep(in StepInput input)
+    {
+        _comparison.AfterStep();
+        return Worker.Step(input, Timeout.InfiniteTimeSpan)!.Value;
+    }
+
     /// <summary>Records that a checkpoint is loaded into an optimizer. Returns false if a followed scheduler sets its rates.</summary>
     /// <remarks>
     /// Most schedulers compute the next rate from the current one, and a checkpoint does not restore their position. With the saved
@@ -317,8 +324,8 @@ public sealed class DpwaTorchAdapter : IDisposable
     private void WarnOfChanges(IReadOnlyList<string> frozen, IReadOnlyList<string> buffers)
     {
         if (frozen.Count > 0)
-            Connection.Worker.Log.FrozenParametersChange(Words.List(frozen, most: 5));
+            Worker.Log.FrozenParametersChange(Words.List(frozen, most: 5));
         if (buffers.Count > 0)
-            Connection.Worker.Log.OwnBuffers(Words.List(buffers, most: 5), Wording.Current.Include, buffers[0]);
+            Worker.Log.OwnBuffers(Words.List(buffers, most: 5), Wording.Current.Include, buffers[0]);
     }
 }

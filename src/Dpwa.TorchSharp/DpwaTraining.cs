@@ -1,9 +1,7 @@
 using Dpwa.Hosting;
-using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Progress;
-using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Loading;
 using Dpwa.Training;
@@ -60,7 +58,7 @@ public abstract partial class DpwaTraining : IDisposable
     private readonly DoubleStepCheck _doubleStepCheck;
     private readonly ScalingMode _scalingMode;
     private DpwaRendezvous? _rendezvous;
-    private OptimizerScale _scale;
+    private StepReport _report;
     private MergeResult? _result;
     private RunMetrics _metrics;
     private double _loss;
@@ -68,8 +66,6 @@ public abstract partial class DpwaTraining : IDisposable
     /// <summary>The global steps that <see cref="Every"/> reports. A step that ends after its iteration comes with the next.</summary>
     private (double From, double To) _every;
     private bool _hasStarted;
-    private bool _isInStep;
-    private bool _isMain;
     private int _epoch;
 
     /// <summary>The number of batches that the loader has yielded since the last step.</summary>
@@ -147,7 +143,7 @@ public abstract partial class DpwaTraining : IDisposable
     /// true on the worker that should write checkpoints and logs, which is the lowest rank whose steps advance; otherwise, false. After the
     /// final merge, it is true on the worker that saves the model.
     /// </summary>
-    public bool IsMain => _result?.Saves ?? (_hasStarted ? _isMain : Rank == 0);
+    public bool IsMain => _result?.Saves ?? (_hasStarted ? _report.IsMain : Rank == 0);
 
     /// <summary>true once this worker has taken part in the final merge, or has left the run; otherwise, false.</summary>
     public bool IsDone => _result is not null;
@@ -156,7 +152,7 @@ public abstract partial class DpwaTraining : IDisposable
     public bool IsCanceled => StopSignal.Cancels(_cancellation);
 
     /// <summary>The fraction of the run that the workers have completed together, from 0 to 1.</summary>
-    public double Progress => Started().Connection.Progress!.Value;
+    public double Progress => Started().Worker.View.Progress!.Value;
 
     /// <summary>The global step and epoch, and the loss, samples and tokens of all workers, as of this worker's last step.</summary>
     public RunMetrics Metrics => Started()._metrics;
@@ -198,11 +194,7 @@ public abstract partial class DpwaTraining : IDisposable
 
     private protected IBatchSource Data { get; }
 
-    private protected DpwaConnection Connection => Adapter.Connection;
-
-    private Worker Worker => Connection.Worker;
-
-    private TrainingLoop Loop => Worker.Loop;
+    private protected Worker Worker => Adapter.Worker;
 
     private bool IsRunning => !IsDone && !IsCanceled;
 
@@ -251,7 +243,7 @@ public abstract partial class DpwaTraining : IDisposable
 
         BeginStep();
         _doubleStepCheck.BeforeOptimizer();
-        _step.Step(optimizer, _scale);
+        _step.Step(optimizer, _report.Scale);
         _doubleStepCheck.AfterOptimizer();
     }
 
@@ -271,8 +263,7 @@ public abstract partial class DpwaTraining : IDisposable
             return new() { Outcome = UpdateOutcome.Skipped };
         foreach (OptimizerHelper optimizer in _step.Remaining)
             Step(optimizer);
-        Loop.Batches.AddTokens(tokens);
-        UpdateResult result = EndStep(loss);
+        UpdateResult result = EndStep(loss, tokens);
         _every.To = _metrics.Step;
         return result;
     }
@@ -296,7 +287,7 @@ public abstract partial class DpwaTraining : IDisposable
     {
         EnsureStarted();
         if (IsRunning)
-            Connection.Stop(reason);
+            Worker.Stop(reason, suspends: false);
         Finish(_cancellation);
     }
 
@@ -322,7 +313,7 @@ public abstract partial class DpwaTraining : IDisposable
             cancellationToken = _cancellation;
         _result = Adapter.FinalMerge(cancellationToken: cancellationToken);
         _averages.AfterMerge(_result);
-        _metrics = Connection.Metrics;
+        _metrics = Worker.View.Metrics;
         return _result;
     }
 
@@ -344,13 +335,13 @@ public abstract partial class DpwaTraining : IDisposable
         EndPartialStep();
 
         // The batches of an earlier loop that took no step were only looked at.
-        Loop.Batches.Discard(includingConsumed: true);
+        Worker.Batches.Discard(includingConsumed: true);
         int epoch = _epoch;
         long before = StepsTaken;
         _batches = 0;
         try
         {
-            while (IsRunning && !Loop.Progress.IsComplete)
+            while (IsRunning && !Worker.View.IsComplete)
             {
                 // The epoch ends when the workers together have read it, but each pass takes at least one step.
                 if (StepsTaken > before && EpochOfRun > epoch)
@@ -369,7 +360,7 @@ public abstract partial class DpwaTraining : IDisposable
                 yield return held;
 
             // The program may have skipped the held batch, whose step would have ended the run.
-            if (Loop.Progress.IsComplete)
+            if (Worker.View.IsComplete)
                 Finish(_cancellation);
         }
         finally
@@ -384,9 +375,9 @@ public abstract partial class DpwaTraining : IDisposable
     /// <summary>Yields the batches that were held back. Each fills a whole step, so that the pass ends with a step.</summary>
     private IEnumerable<NextBatch> HeldBatches()
     {
-        while (!IsDone && Loop.Batches.Held > 0)
+        while (!IsDone && Worker.Batches.Held > 0)
         {
-            Loop.Batches.Skip(-1, isHeld: true);
+            Worker.Batches.Skip(-1, isHeld: true);
             BeginStep();
             for (int part = 0; part < _accumulation; part++)
             {
@@ -448,15 +439,12 @@ public abstract partial class DpwaTraining : IDisposable
             return;
         _hasStarted = true;
         Worker.BeginPlan(_request);
-        Data.PrepareData(Connection);
-        DpwaTorchOptions selection = _options.Tensors ?? new();
-        var filter = new NameFilter(selection.Include, selection.Exclude);
+        Data.PrepareData(Worker);
         if (WorldSize > 1)
         {
             // A checkpoint has overwritten the frozen weights, perhaps with later values, as those of a target network.
-            ExperimentCheck experiment = Worker.Entry.Experiment;
-            Fingerprint[] frozen = experiment.HasCheckpoint ? [] : Fingerprints.Of(Net, Worker.Parts.Layout!, filter);
-            experiment.Set([.. _settings, .. frozen]);
+            Fingerprint[] frozen = Worker.Checkpoints.HasLoaded ? [] : Fingerprints.Of(Net, Adapter.Selection);
+            Worker.Program.SetFingerprints([.. _settings, .. frozen]);
         }
 
         _schedules.Begin(isRestored: _request.StepsDone > 0);
@@ -467,11 +455,11 @@ public abstract partial class DpwaTraining : IDisposable
         if (entry is not { } entered)
             return;
 
-        bool continues = UpdateProgress();
+        Advance(tokens: 0);
         _averages.AfterEntry(entered.HasStaleAverages);
-        if (Worker.Entry.Experiment.HasCheckpoint && !entered.HasModel)
-            Worker.Log.ResumesFromCheckpoint(Math.Floor(100 * Progress), continues ? "" : " Nothing is left to train.");
-        if (!continues)
+        if (Worker.Checkpoints.HasLoaded && !entered.HasModel)
+            Worker.Log.ResumesFromCheckpoint(Math.Floor(100 * Progress), _report.Continues ? "" : " Nothing is left to train.");
+        if (!_report.Continues)
             Finish(_cancellation);
         _every = (_metrics.Step, _metrics.Step);
         _epoch = EpochOfRun;
@@ -486,23 +474,19 @@ public abstract partial class DpwaTraining : IDisposable
         random.manual_seed((drawn.item<long>() + 10_007L * Rank + 1_000_003 * (long)_metrics.Step) & uint.MaxValue);
     }
 
-    /// <summary>Returns false if the run needs no more steps.</summary>
-    private bool UpdateProgress()
+    /// <summary>Lets the engine end the step that is under way, if there is one, and takes its report for the next.</summary>
+    private void Advance(long tokens)
     {
-        bool continues = Worker.Continues(Timeout.InfiniteTimeSpan)!.Value;
-        RunMetrics now = Connection.Metrics;
-        long steps = Loop.Plan.Steps;
+        _report = Adapter.EndStep(new StepInput(_loss, _step.Kind, _scalingMode, _step.TakeSlope()) { Tokens = tokens });
+        RunMetrics now = Worker.View.Metrics;
+        long steps = Worker.View.PlannedSteps;
         _metrics = steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now;
-        _scale = Loop.Scale(_step.Kind, _scalingMode, _step.TakeSlope());
-        _isMain = Connection.IsMain;
-        return continues;
     }
 
     private void BeginStep()
     {
-        if (_isInStep)
+        if (Worker.IsInStep)
             return;
-        _isInStep = true;
         Adapter.UpdateSend(_loss);
         _schedules.BeginStep();
     }
@@ -511,27 +495,25 @@ public abstract partial class DpwaTraining : IDisposable
     private void EndPartialStep()
     {
         if (_step.HasBegun)
-            EndStep(loss: double.NaN);
+            EndStep(loss: double.NaN, tokens: 0);
     }
 
-    private UpdateResult EndStep(double loss)
+    private UpdateResult EndStep(double loss, long tokens)
     {
         // A step without a new batch trains on those that the loop has read ahead, which have counted as skipped.
         if (_batches == 0 || _batches > _accumulation)
-            Loop.Batches.Skip((_batches - _accumulation) * (_request.Batch / _accumulation));
+            Worker.Batches.Skip((_batches - _accumulation) * (_request.Batch / _accumulation));
         _loss = loss;
-        _doubleStepCheck.BeforeExchange(_scale.LearningRate);
-        UpdateResult result = Adapter.UpdateWait(loss);
+        _doubleStepCheck.BeforeExchange(_report.Scale.LearningRate);
+        Advance(tokens);
         _doubleStepCheck.AfterExchange();
-        _isInStep = false;
         _batches = 0;
         StepsTaken++;
-        bool continues = UpdateProgress();
         _averages.AfterStep(_step);
         _step.End();
-        if (!continues)
+        if (!_report.Continues)
             Finish(_cancellation);
-        return result;
+        return _report.Update!.Value;
     }
 
     private void CheckBatches()

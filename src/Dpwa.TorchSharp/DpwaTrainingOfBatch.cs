@@ -25,5 +25,5 @@ public sealed class DpwaTraining<TBatch> : DpwaTraining
     public IEnumerable<TBatch> Loader => Iterations().SelectMany(Load);
 
     private IEnumerable<TBatch> Load(NextBatch next) =>
-        next == NextBatch.HeldBack ? [((ListSource<TBatch>)Data).Last] : ((IBatchSource<TBatch>)Data).Next(Connection);
+        next == NextBatch.HeldBack ? [((ListSource<TBatch>)Data).Last] : ((IBatchSource<TBatch>)Data).Next(Worker);
 }

@@ -34,9 +34,6 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
 
     private readonly nn.Module _net;
     private readonly IReadOnlyList<MovingAverage> _averages;
-    private readonly TensorSelector _selector;
-    private readonly TensorSelection _selection;
-    private readonly SplitLayout _segments;
     private readonly bool _includesFrozen;
     private readonly ExchangedTensor[] _tensors;
     private readonly BoundOptimizer[] _optimizers;
@@ -76,30 +73,31 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
             average.Bind();
         }
 
-        _selector = new TensorSelector(new NameFilter(options.Include, options.Exclude), _includesFrozen);
         _optimizers = [.. (optimizers ?? []).Append(options.Optimizer).OfType<OptimizerHelper>().Select(one => new BoundOptimizer(one))];
         HashSet<nint> trained = TrainedHandles();
         (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. Tensors];
         IEnumerable<ModelTensor> described = listed.Select(
             t => ModuleTensors.Describe(t.Name, t.Tensor, t.Kind) with { HasOptimizer = trained.Contains(t.Tensor.Handle) });
         IEnumerable<Parameter> outsideModel = Trained.ExceptBy(listed.Select(t => t.Tensor.Handle), t => t.IsInvalid ? 0 : t.Handle);
-        _selection = _selector.Select([.. described, .. outsideModel.Select(DescribeForeign)]);
+        ModelTensor[] all = [.. described, .. outsideModel.Select(DescribeForeign)];
+        Selection = TensorSelection.Of(all, options.Include, options.Exclude, _includesFrozen);
 
         Dictionary<string, Tensor> byName = ByName(listed);
         _initialNames = [.. byName.Keys];
-        _segments = new(_selection.Tensors);
-        _tensors = [.. _selection.Model.Select(s => new ExchangedTensor(byName[s.Info.Name], s.Info, byName[s.Info.Name].dtype))];
+        _tensors = [.. Selection.Tensors.Select(info => new ExchangedTensor(byName[info.Name], info, byName[info.Name].dtype))];
         Bind();
     }
 
     /// <inheritdoc/>
-    public ParameterLayout Layout => _segments.Layout;
+    public ParameterLayout Layout => Selection.Layout;
+
+    internal TensorSelection Selection { get; }
 
     /// <summary>The names of the parameters that are not averaged only because they were frozen.</summary>
-    internal IEnumerable<string> Frozen => _selection.Frozen.Select(tensor => tensor.Name);
+    internal IEnumerable<string> Frozen => Selection.Frozen.Select(tensor => tensor.Name);
 
     /// <inheritdoc cref="TensorSelection.OwnBuffers"/>
-    internal IEnumerable<string> OwnBuffers => _selection.OwnBuffers.Select(tensor => tensor.Name);
+    internal IEnumerable<string> OwnBuffers => Selection.OwnBuffers.Select(tensor => tensor.Name);
 
     /// <summary>The current tensors of the model and of its moving averages.</summary>
     internal IEnumerable<(string Name, Tensor Tensor, TensorKind Kind)> Tensors => ModuleTensors.Of(_net, _averages);
@@ -115,7 +113,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     public unsafe Span<byte> Segment(int index)
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
-        (int tensor, long offset, int length) = _segments[index];
+        (int tensor, long offset, int length) = Selection.Segment(index);
         return new((byte*)_bound[tensor].Address + offset, length);
     }
 
@@ -183,7 +181,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         int previous = -1;
         foreach (TensorRange range in ranges)
         {
-            int tensor = _segments[range.Tensor].Tensor;
+            int tensor = Selection.Segment(range.Tensor).Tensor;
             if (tensor == previous)
                 continue;
             previous = tensor;
@@ -198,7 +196,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     {
         foreach (TensorRange range in ranges)
         {
-            (int tensor, long offset, _) = _segments[range.Tensor];
+            (int tensor, long offset, _) = Selection.Segment(range.Tensor);
             _bound[tensor].Copy(offset + range.Start, range.Length, toHost);
         }
 
@@ -217,7 +215,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
 
     private void WarnOfSelection()
     {
-        Log.WarnOf(_selection);
+        Selection.Warn(Log);
         string[] unknown = [.. _optimizers.Where(optimizer => !optimizer.IsStandard).Select(optimizer => optimizer.Name).Distinct()];
         if (unknown.Length > 0)
             Log.UnknownOptimizer(Words.List(unknown));
@@ -230,7 +228,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         HashSet<nint> trained = TrainedHandles();
         string[] stale =
         [
-            .. _tensors.Where((t, i) => _selection.Model[i].Tensor.HasOptimizer && !trained.Contains(t.Tensor.Handle))
+            .. _tensors.Where((t, i) => Selection.Exchanged[i].HasOptimizer && !trained.Contains(t.Tensor.Handle))
                 .Select(t => t.Info.Name),
         ];
         _hasWarnedOfOptimizer = stale.Length > 0;
@@ -248,7 +246,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. Tensors];
         Dictionary<string, Tensor> byName = ByName(listed);
         HashSet<string> frozen = [.. Frozen];
-        var present = _selector
+        var present = Selection
             .Usable(listed.Where(t => !frozen.Contains(t.Name)).Select(t => ModuleTensors.Describe(t.Name, t.Tensor, t.Kind)))
             .ToDictionary(t => t.Name, StringComparer.Ordinal);
         var changes = new List<string>();

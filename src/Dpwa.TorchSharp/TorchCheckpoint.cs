@@ -1,6 +1,5 @@
 using Dpwa.Checkpoints;
 using Dpwa.Monitoring;
-using Dpwa.Replication;
 using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Checkpoints;
@@ -130,16 +129,16 @@ public static class TorchCheckpoint
         string path, nn.Module net, OptimizerHelper[] optimizers, DpwaTorchAdapter? adapter, IReadOnlyDictionary<string, string>? notes)
     {
         ArgumentNullException.ThrowIfNull(net);
-        Dictionary<string, string> worker = adapter is null ? [] : WorkerMetadata.Of(adapter.Connection.Worker.ExportState());
-        if (adapter?.Order is { } order)
+        Dictionary<string, string>? worker = adapter switch
         {
-            if (order.IsBehind(path))
-            {
-                adapter.Connection.Worker.Log.KeepsLaterCheckpoint(path);
-                return;
-            }
-
-            worker.Add(order.Entry.Key, order.Entry.Value);
+            null => [],
+            { WorldSize: 1 } => adapter.Worker.Checkpoints.Metadata(),
+            _ => adapter.Worker.Checkpoints.MetadataForSharedFile(path),
+        };
+        if (worker is null)
+        {
+            adapter!.Worker.Log.KeepsLaterCheckpoint(path);
+            return;
         }
 
         SavedOptimizer[] saved = [.. optimizers.Select((optimizer, index) => new SavedOptimizer(optimizer, net, index))];
@@ -152,19 +151,21 @@ public static class TorchCheckpoint
     {
         ArgumentNullException.ThrowIfNull(net);
         using var file = new CheckpointFile(path);
-
-        // A worker that rolls back keeps its clock. Otherwise, it would look stale and copy the discarded model back from a
-        // peer.
-        CheckpointState? worker = adapter is { Connection.Worker.Runtime.HasBegun: false } ? WorkerMetadata.Read(file) : null;
-        SavedOptimizer[] saved = [.. optimizers.Select((optimizer, index) => new SavedOptimizer(optimizer, net, index))];
-        TorchTensors.CheckRandom(file);
-        file.Load([.. WeightsOf(net, adapter), .. saved.SelectMany(one => one.Check(file)), TorchTensors.Random()]);
-        foreach ((SavedOptimizer one, OptimizerHelper optimizer) in saved.Zip(optimizers))
-            one.FinishLoading(loadsRates: adapter?.AcceptLoadedRates(optimizer) ?? true);
-        if (worker is not null)
-            adapter!.Connection.Worker.ImportState(worker, path);
+        if (adapter is null)
+            LoadTensors();
+        else
+            adapter.Worker.Checkpoints.Import(file, LoadTensors);
         adapter?.WeightsLoaded();
         return file.Notes;
+
+        void LoadTensors()
+        {
+            SavedOptimizer[] saved = [.. optimizers.Select((optimizer, index) => new SavedOptimizer(optimizer, net, index))];
+            TorchTensors.CheckRandom(file);
+            file.Load([.. WeightsOf(net, adapter), .. saved.SelectMany(one => one.Check(file)), TorchTensors.Random()]);
+            foreach ((SavedOptimizer one, OptimizerHelper optimizer) in saved.Zip(optimizers))
+                one.FinishLoading(loadsRates: adapter?.AcceptLoadedRates(optimizer) ?? true);
+        }
     }
 
     private static IEnumerable<LiveTensor> WeightsOf(nn.Module net, DpwaTorchAdapter? adapter) => TorchTensors.Of(net)

@@ -1,6 +1,5 @@
 using System.Runtime.InteropServices;
 using Dpwa.Checkpoints;
-using Dpwa.Replication;
 
 namespace Dpwa;
 
@@ -29,7 +28,7 @@ public static class DpwaCheckpoint
         string path, DpwaConnection connection, ReadOnlyMemory<float> parameters, IReadOnlyDictionary<string, string>? notes = null)
     {
         ArgumentNullException.ThrowIfNull(connection);
-        CheckpointFile.Write(path, [Flat(MemoryMarshal.AsMemory(parameters))], WorkerMetadata.Of(connection.Worker.ExportState()), notes);
+        CheckpointFile.Write(path, [Flat(MemoryMarshal.AsMemory(parameters))], connection.Worker.Checkpoints.Metadata(), notes);
     }
 
     /// <summary>Saves the connection's parameter set and the worker's training state.</summary>
@@ -39,9 +38,9 @@ public static class DpwaCheckpoint
     public static void Save(string path, DpwaConnection connection, IReadOnlyDictionary<string, string>? notes = null)
     {
         IParameterSet set = SetOf(connection);
-        CheckpointState state = connection.Worker.ExportState();
+        Dictionary<string, string> metadata = connection.Worker.Checkpoints.Metadata();
         set.Load();
-        CheckpointFile.Write(path, LiveTensor.Of(set), WorkerMetadata.Of(state), notes);
+        CheckpointFile.Write(path, LiveTensor.Of(set), metadata, notes);
     }
 
     /// <summary>Loads a checkpoint into a flat parameter vector.</summary>
@@ -99,12 +98,9 @@ public static class DpwaCheckpoint
     private static IReadOnlyDictionary<string, string> Load(string path, DpwaConnection connection, LiveTensor[] tensors)
     {
         using var file = new CheckpointFile(path);
-        CheckpointState? state = connection.Worker.Runtime.HasBegun ? null : WorkerMetadata.Read(file);
-        file.Load(tensors);
-        if (state is null)
+        bool hasResumed = connection.Worker.Checkpoints.Import(file, () => file.Load(tensors));
+        if (!hasResumed)
             connection.WeightsLoaded();
-        else
-            connection.Worker.ImportState(state, path);
         return file.Notes;
     }
 

@@ -44,10 +44,13 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
     }
 
     /// <summary>The name, rank and configuration of this process's worker. Pass it to the training, adapter or connection.</summary>
-    public WorkerInfo Worker => WorkerInfo.InFile(_joined.Names[0], _joined.Options with { HeldRank = _rank }, "a token");
+    public WorkerInfo Worker => WorkerInfo.InFile(_joined.Names[0], Attach(_joined.Options), "a token");
 
     /// <summary>The path of the same configuration, which follows the addresses that the worker learns.</summary>
     internal string ConfigFile => _joined.Saved.ConfigFile;
+
+    /// <summary>Whether another machine has taken over the rank, or an operator has stopped this process.</summary>
+    internal bool HasLostRank => _rank.Lost.IsCompleted || _rank.Stopped.IsCompleted;
 
     /// <summary>Takes a rank in the run of a token. It keeps trying while the run is unreachable or full.</summary>
     /// <param name="token">The token, from <c>dpwa token</c> or an invitation.</param>
@@ -98,6 +101,9 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
 
     /// <inheritdoc cref="DisposeAsync"/>
     public void Dispose() => _release.Value.GetAwaiter().GetResult();
+
+    /// <summary>Returns options whose worker hears about this rank, and reports the end of its run.</summary>
+    internal DpwaOptions Attach(DpwaOptions options) => options with { HeldRank = _rank };
 
     /// <summary>Tells the relay to admit no more machines, if the final model is saved. No further training may follow.</summary>
     internal void ReportEnd(CancellationToken ct)

@@ -60,6 +60,12 @@ public sealed class MergeResult
     /// <summary>Whether this worker is the saver.</summary>
     internal bool Saves => Saving?.Saves ?? false;
 
+    /// <inheritdoc cref="Saving.Follows"/>
+    internal bool Follows => Saving?.Follows ?? false;
+
+    /// <summary>A number that is equal in all workers with the same final model; 0 if the run has ended without this one.</summary>
+    internal uint ModelId => Saving?.ModelId ?? 0;
+
     /// <summary>Whether the run is complete if this worker's program succeeds: the model is saved, or that program saves it.</summary>
     internal bool CompletesRun
     {
@@ -123,30 +129,47 @@ public sealed class MergeResult
     {
         ArgumentException.ThrowIfNullOrEmpty(path);
         ArgumentNullException.ThrowIfNull(write);
-        if (Saving is not { } saving)
-            return null;
-        saving.Begin(path);
+        BeginSave(path);
         if (cancellationToken.CanBeCanceled)
             Cancellation = cancellationToken;
-        bool isCanceled = !TryAwaitTurn(saving);
-        if (isCanceled || !saving.IsDue)
+        if (!AwaitTurnUnlessCanceled())
             return null;
         try
         {
             if (!HasFinalModel)
                 TakeFinalModel?.Invoke();
             KeepFinalModel?.Invoke();
-            string temporary = saving.TemporaryFor(path);
+            string temporary = TemporaryFor(path);
             Directory.CreateDirectory(Path.GetDirectoryName(temporary)!);
             write(temporary);
-            return saving.Confirm(path, temporary);
+            return ConfirmSave(path, temporary);
         }
         catch
         {
-            saving.Fail();
+            FailSave();
             throw;
         }
     }
+
+    /// <inheritdoc cref="Saving.Begin"/>
+    internal void BeginSave(string path) => Saving?.Begin(path);
+
+    /// <summary>Waits until this worker must write the save (true), or another one has (false). Returns null after the limit.</summary>
+    internal bool? AwaitTurn(TimeSpan limit)
+    {
+        if (Saving is null)
+            return false;
+        return Saving.TryAwaitTurn(limit) ? Saving.IsDue : null;
+    }
+
+    /// <inheritdoc cref="Saving.TemporaryFor"/>
+    internal string TemporaryFor(string path) => Saving!.TemporaryFor(path);
+
+    /// <inheritdoc cref="Saving.Confirm"/>
+    internal string ConfirmSave(string path, string? written) => Saving!.Confirm(path, written);
+
+    /// <inheritdoc cref="Saving.Fail"/>
+    internal void FailSave() => Saving?.Fail();
 
     /// <inheritdoc cref="Saving.StandBy"/>
     internal int? StandBy(TimeSpan limit) => Saving is null ? ExitCode : Saving.StandBy(limit);
@@ -159,15 +182,15 @@ public sealed class MergeResult
     }
 
     /// <summary>The limit is long enough for a canceled worker to replace a saver that is canceled too, and exits without saving.</summary>
-    private bool TryAwaitTurn(Saving saving)
+    private bool AwaitTurnUnlessCanceled()
     {
-        while (!saving.TryAwaitTurn(TimeSpan.FromSeconds(2)))
+        while (true)
         {
+            if (AwaitTurn(TimeSpan.FromSeconds(2)) is { } isDue)
+                return isDue;
             if (StopSignal.Cancels(Cancellation))
                 return false;
         }
-
-        return true;
     }
 
     /// <summary>Returns a description of the result.</summary>

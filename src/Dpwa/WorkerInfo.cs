@@ -94,6 +94,17 @@ public sealed class WorkerInfo
         return configure is null ? info : info.With(configure(info.Options));
     }
 
+    /// <summary>Identifies this process, with a name and a file that take precedence over the environment unless they are null.</summary>
+    internal static WorkerInfo FindAs(string? name, string? file) => FindIn(new LaunchEnvironment
+    {
+        Variable = variable => variable switch
+        {
+            NameVariable when name is not null => name,
+            FileVariable when file is not null => file,
+            _ => Environment.GetEnvironmentVariable(variable),
+        },
+    });
+
     /// <summary>Returns a copy with other options.</summary>
     internal WorkerInfo With(DpwaOptions options)
     {

@@ -7,7 +7,7 @@ namespace Dpwa;
 
 /// <summary>
 /// The status of a worker, as <c>dpwa status</c>, <c>dpwa top</c> and the dashboard show it.
-/// <see cref="DpwaConnection.Status"/> returns it for this worker.
+/// <see cref="Hosting.TrainingView.Status"/> returns it for this worker.
 /// </summary>
 internal sealed record WorkerStatus
 {

@@ -20,10 +20,10 @@ internal static class Member
     {
         using var logs = new LineLogs();
         using var worker = new DpwaConnection(WorkerInfo.Find(options => options with { LoggerFactory = logs }));
-        (int own, float[] x, bool knowsAll) = (worker.Shard.Rank, new float[worker.Shard.WorldSize + 1], false);
-        LineLogs.Say($"has share {own + 1} of {worker.Shard.WorldSize}");
+        (int own, float[] x, bool knowsAll) = (worker.Rank, new float[worker.WorldSize + 1], false);
+        LineLogs.Say($"has share {own + 1} of {worker.WorldSize}");
         var random = new Random(own);
-        float swing = worker.Shard.WorldSize > 2 ? 0.04f : 0;
+        float swing = worker.WorldSize > 2 ? 0.04f : 0;
         int steps = 0;
         int averages = 0;
         while (!File.Exists(endFile) && !StopSignal.Token.IsCancellationRequested)

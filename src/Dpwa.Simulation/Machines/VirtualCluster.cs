@@ -161,7 +161,7 @@ internal sealed class VirtualCluster
     public void UpdateSend(int index, double loss)
     {
         Events.Enter();
-        _workers[index].Steps.UpdateSend(loss);
+        _workers[index].Steps.BeginStep(loss);
     }
 
     /// <summary>Ends a step of a worker, and averages as soon as its exchange is decided.</summary>
@@ -170,7 +170,7 @@ internal sealed class VirtualCluster
         Events.Enter();
         VirtualWorker worker = _workers[index];
         TimeSpan start = Now;
-        UpdateResult? result = await worker.Steps.UpdateWaitAsync(loss, worker.Wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
+        UpdateResult? result = await worker.Steps.EndStepAsync(loss, worker.Wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
         return result!.Value with { Waited = Now - start };
     }
 

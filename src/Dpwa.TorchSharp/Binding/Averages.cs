@@ -13,12 +13,12 @@ internal sealed class Averages(List<MovingAverage> all, Worker worker, double? s
     private double _updatedAt;
 
     /// <summary>The global steps since the last update.</summary>
-    private double Lag => worker.Loop.Progress.Metrics.Step - _updatedAt;
+    private double Lag => worker.View.Metrics.Step - _updatedAt;
 
     /// <summary>The program may have loaded pretrained weights since it created the averages.</summary>
     public void BeforeEntry()
     {
-        if (!worker.Entry.Experiment.HasCheckpoint)
+        if (!worker.Checkpoints.HasLoaded)
             all.ForEach(average => average.Restart());
     }
 
@@ -31,7 +31,7 @@ internal sealed class Averages(List<MovingAverage> all, Worker worker, double? s
         }
 
         all.ForEach(average => average.Complete());
-        _updatedAt = worker.Loop.Progress.Metrics.Step;
+        _updatedAt = worker.View.Metrics.Step;
     }
 
     /// <summary>Updates the averages after an exchange, except those whose optimizers were all idle, as a GAN's generator may be.</summary>
@@ -39,7 +39,7 @@ internal sealed class Averages(List<MovingAverage> all, Worker worker, double? s
     {
         foreach (MovingAverage average in all.Where(average => !step.Remaining.Any() || step.Stepped.Any(one => Trains(one, average))))
             average.Update(Lag * stretch ?? 1);
-        _updatedAt = worker.Loop.Progress.Metrics.Step;
+        _updatedAt = worker.View.Metrics.Step;
     }
 
     /// <summary>With sparse gossip, the final average is the saver's own, which may have paused while the others went on.</summary>

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Reflection;
+using Dpwa.Hosting;
 using Dpwa.StateTransfer;
 using static TorchSharp.torch.optim;
 using static TorchSharp.torch.optim.lr_scheduler;
@@ -10,7 +11,7 @@ namespace Dpwa.TorchSharp.Binding;
 /// Sends the learning rates along with a copy of the model, if they cannot be computed from the progress: the program sets them, or a
 /// <c>ReduceLROnPlateau</c> does, whose state goes with them. Rates are relative to the initial ones, which may differ between workers.
 /// </summary>
-internal sealed class CopiedRates(IEnumerable<Optimizer> optimizers, IEnumerable<LRScheduler> schedulers, DpwaConnection connection)
+internal sealed class CopiedRates(IEnumerable<Optimizer> optimizers, IEnumerable<LRScheduler> schedulers, Worker worker)
 {
     /// <summary>TorchSharp does not expose a scheduler's state.</summary>
     private readonly (LRScheduler Owner, FieldInfo Info)[] _fields =
@@ -27,7 +28,7 @@ internal sealed class CopiedRates(IEnumerable<Optimizer> optimizers, IEnumerable
 
     public void Publish()
     {
-        if (connection.WorldSize == 1)
+        if (worker.View.WorldSize == 1)
             return;
         double[] state =
         [
@@ -38,13 +39,13 @@ internal sealed class CopiedRates(IEnumerable<Optimizer> optimizers, IEnumerable
             return;
         _published = state;
         string text = string.Join(' ', state.Select(number => number.ToString(CultureInfo.InvariantCulture)));
-        connection.Worker.Entry.Publish(ProgramPart.Schedules, text);
+        worker.Program.Publish(ProgramPart.Schedules, text);
     }
 
     /// <summary>Takes the state of the peer whose model was copied, if one has arrived. That of another program is ignored.</summary>
     public void TakeCopy()
     {
-        if (connection.Worker.Entry.Take(ProgramPart.Schedules) is not { } text)
+        if (worker.Program.Take(ProgramPart.Schedules) is not { } text)
             return;
         double[] state =
             [.. text.Split(' ').Select(word => double.TryParse(word, CultureInfo.InvariantCulture, out double x) ? x : double.NaN)];

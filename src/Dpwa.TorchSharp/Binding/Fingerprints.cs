@@ -28,11 +28,11 @@ internal static class Fingerprints
     }
 
     /// <summary>Leaves out copies of the averaged weights, such as a moving average, which each worker may initialize at random.</summary>
-    public static Fingerprint[] Of(nn.Module net, ParameterLayout averaged, NameFilter filter)
+    public static Fingerprint[] Of(nn.Module net, TensorSelection selection)
     {
-        HashSet<string> names = [.. averaged.Tensors.Select(tensor => tensor.Whole.Name)];
+        HashSet<string> names = [.. selection.Tensors.Select(tensor => tensor.Name)];
         ILookup<bool, Fingerprint> all = net.named_parameters()
-            .Where(one => filter.Accepts(one.name) && one.parameter is { Dimensions: > 1, is_sparse: false } matrix
+            .Where(one => selection.Accepts(one.name) && one.parameter is { Dimensions: > 1, is_sparse: false } matrix
                 && matrix.is_floating_point() && matrix.device_type != DeviceType.META)
             .ToLookup(one => names.Contains(one.name), one => Of(one.name, one.parameter));
         Fingerprint[] frozen = [.. all[false].Where(one => !all[true].Any(trained => trained.Values.SequenceEqual(one.Values)))];

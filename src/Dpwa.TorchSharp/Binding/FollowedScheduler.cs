@@ -1,7 +1,7 @@
 using System.Reflection;
+using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Progress;
-using Dpwa.Training;
 using static TorchSharp.torch.optim;
 using static TorchSharp.torch.optim.lr_scheduler;
 
@@ -62,15 +62,15 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
         return null;
     }
 
-    /// <summary>Steps the scheduler up to the position of a connection's run.</summary>
+    /// <summary>Steps the scheduler up to the position of a worker's run.</summary>
     /// <exception cref="InvalidOperationException">The pace is unclear, or the program steps the scheduler too.</exception>
-    public void Follow(DpwaConnection connection)
+    public void Follow(Worker worker)
     {
         if (_pace is null)
-            FitToPlan(connection.Worker.Loop.Plan);
+            FitToPlan(worker.View);
         (bool isByEpoch, double rate) = _pace!.Value;
 
-        double position = isByEpoch ? connection.Metrics.Epoch : StepOfRun(connection);
+        double position = isByEpoch ? worker.View.Metrics.Epoch : StepOf(worker.View);
         double target = rate * position + RoundingTolerance;
 
         // All workers end an epoch together, so a program's own call at that point does no harm. A call before the run's first epoch
@@ -80,7 +80,7 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
         if (callsByProgram > 0 && (!isByEpoch || isBeforeFirstEpoch))
             throw new InvalidOperationException("Dpwa steps the scheduler by the progress of the run. Remove your calls of its step().");
         if (!_hasFollowed && ScheduleEnd.IfEarly(_declaredEnd, rates: []) is { } end)
-            connection.Worker.Log.ScheduleEndsEarly(100 * end);
+            worker.Log.ScheduleEndsEarly(100 * end);
         _hasFollowed = true;
 
         // OneCycleLR throws if it is stepped beyond its length.
@@ -114,21 +114,21 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
 
     public bool Drives(Optimizer optimizer) => Drives(scheduler, optimizer);
 
-    private void FitToPlan(LoopPlan plan)
+    private void FitToPlan(TrainingView run)
     {
-        string? problem = Fit(new RunLength(plan.Steps, plan.Epochs, Stretch: 1, Accumulation: 1), hasEpochs: plan.Epochs > 0);
-        if (problem is not null)
+        var length = new RunLength(run.PlannedSteps, run.PlannedEpochs, Stretch: 1, Accumulation: 1);
+        if (Fit(length, hasEpochs: run.PlannedEpochs > 0) is { } problem)
             throw new InvalidOperationException(problem);
     }
 
-    private double StepOfRun(DpwaConnection connection)
+    private double StepOf(TrainingView run)
     {
         // Without a plan, there is only the clock, which already includes the step that is starting.
-        if (connection.Progress is not { } progress)
-            return connection.Clock - 1;
+        if (run.Progress is not { } progress)
+            return run.Clock - 1;
 
         // The engine counts steps at the first worker's batch size, so this worker derives its own from the progress.
-        return _plannedSteps > 0 ? progress * _plannedSteps : connection.Metrics.Step;
+        return _plannedSteps > 0 ? progress * _plannedSteps : run.Metrics.Step;
     }
 
     private static bool Drives(LRScheduler scheduler, Optimizer optimizer) =>

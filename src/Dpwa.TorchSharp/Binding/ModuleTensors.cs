@@ -5,7 +5,7 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Binding;
 
-/// <summary>Lists the tensors of a module for the <see cref="TensorSelector"/>.</summary>
+/// <summary>Lists the tensors of a module for the <see cref="TensorSelection"/>.</summary>
 internal static class ModuleTensors
 {
     /// <summary>Returns the parameters and then the buffers, without non-persistent ones, which the model computes itself.</summary>

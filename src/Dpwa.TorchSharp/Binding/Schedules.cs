@@ -28,13 +28,13 @@ internal sealed class Schedules(DpwaTorchAdapter adapter, Optimizer[] optimizers
         if (isRestored)
             adapter.Schedulers.ForEach(scheduler => scheduler.Resume(optimizers));
         Optimizer[] own = [.. optimizers.Where(one => function is null && !adapter.Schedulers.Exists(scheduler => scheduler.Drives(one)))];
-        _copied = new(own, _schedulers, adapter.Connection);
+        _copied = new(own, _schedulers, adapter.Worker);
         _copied.Publish();
         if (function is null)
             return;
         double[] factors = [.. Enumerable.Range(0, ScheduleEnd.Samples).Select(i => function((double)i / ScheduleEnd.Samples))];
         if (ScheduleEnd.IfEarly(declared: 0, factors) is { } end)
-            adapter.Connection.Worker.Log.ScheduleEndsEarly(100 * end);
+            adapter.Worker.Log.ScheduleEndsEarly(100 * end);
     }
 
     /// <summary>Sets the rates for the step that the adapter has begun.</summary>

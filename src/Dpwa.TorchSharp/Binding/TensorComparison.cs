@@ -1,3 +1,4 @@
+using Dpwa.Hosting;
 using Dpwa.Membership;
 using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Loading;
@@ -10,10 +11,10 @@ namespace Dpwa.TorchSharp.Binding;
 /// Gives the peers hashes of the model around its first step. Workers that start from the same weights and end that step with the same
 /// ones have trained on the same batch. Tensors that are not averaged and do not change should be equal.
 /// </summary>
-internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaConnection connection)
+internal sealed class TensorComparison(nn.Module net, TensorSelection selection, Worker worker)
 {
     private (uint Trained, Dictionary<string, uint> Frozen)? _before;
-    private bool _isDone = connection.WorldSize == 1;
+    private bool _isDone = worker.View.WorldSize == 1;
 
     /// <summary>Call it when a step begins.</summary>
     public void BeforeStep()
@@ -29,7 +30,7 @@ internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaCon
             return;
         (uint trained, Dictionary<string, uint> frozen) = Read();
         StableHash stable = SampleHashes.OfStable([frozenBefore], [frozen]);
-        connection.Worker.DescribeData(own => own with { FirstBatches = trained == trainedBefore ? 0 : trained, Frozen = stable });
+        worker.Program.Data = worker.Program.Data with { FirstBatches = trained == trainedBefore ? 0 : trained, Frozen = stable };
         _isDone = true;
         _before = null;
     }
@@ -45,12 +46,12 @@ internal sealed class TensorComparison(nn.Module net, NameFilter filter, DpwaCon
     {
         using DisposeScope scope = NewDisposeScope();
         using IDisposable noGradients = no_grad();
-        HashSet<string> averaged = [.. connection.Worker.Parts.Layout!.Tensors.Select(tensor => tensor.Name)];
+        HashSet<string> averaged = [.. selection.Layout.Tensors.Select(tensor => tensor.Name)];
         List<double> norms = [];
         Dictionary<string, uint> frozen = [];
         foreach ((string name, Tensor tensor, TensorKind kind) in ModuleTensors.Of(net))
         {
-            if (!tensor.is_floating_point() || tensor.is_sparse || !filter.Accepts(name))
+            if (!tensor.is_floating_point() || tensor.is_sparse || !selection.Accepts(name))
                 continue;
             bool isTrained = kind == TensorKind.Parameter;
             bool isAveraged = averaged.Contains(name);

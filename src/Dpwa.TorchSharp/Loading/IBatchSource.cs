@@ -1,3 +1,4 @@
+using Dpwa.Hosting;
 using Dpwa.Progress;
 
 namespace Dpwa.TorchSharp.Loading;
@@ -13,12 +14,12 @@ internal interface IBatchSource : IDisposable
     PlanRequest PreparePlan(int? epochs, long? steps, DpwaTrainingOptions options);
 
     /// <summary>If the workers divide the data, gives the engine their hashes and prepares to read them.</summary>
-    void PrepareData(DpwaConnection connection);
+    void PrepareData(Worker worker);
 }
 
 /// <inheritdoc/>
 internal interface IBatchSource<out TBatch> : IBatchSource
 {
     /// <summary>Draws a batch for the current step. The sequence has that one element, and its end frees the batch's tensors.</summary>
-    IEnumerable<TBatch> Next(DpwaConnection connection);
+    IEnumerable<TBatch> Next(Worker worker);
 }

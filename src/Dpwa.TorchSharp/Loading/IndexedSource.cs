@@ -1,6 +1,6 @@
+using Dpwa.Hosting;
 using Dpwa.Membership;
 using Dpwa.Progress;
-using Dpwa.Training;
 using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Loading;
@@ -20,12 +20,12 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
             _isDivided ? DataKind.Divided : DataKind.Own, count, batchSize * options.Accumulation, epochs, steps, options.Seed);
     }
 
-    public void PrepareData(DpwaConnection connection)
+    public void PrepareData(Worker worker)
     {
-        if (!_isDivided || connection.WorldSize == 1)
+        if (!_isDivided || worker.View.WorldSize == 1)
             return;
         StableHash content = SampleHashes.OfTwoReads(() => Enumerable.Range(0, Compared).Select(Read), mustVary: false);
-        connection.Worker.DescribeData(own => own with { Order = shuffles ? 1u : 2u, Content = content });
+        worker.Program.Data = worker.Program.Data with { Order = shuffles ? 1u : 2u, Content = content };
     }
 
     public void Dispose()
@@ -33,10 +33,10 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
     }
 
     /// <summary>Returns the indices of a batch for the current step.</summary>
-    protected long[] Draw(TrainingLoop loop)
+    protected long[] Draw(Worker worker)
     {
-        long[] indices = EpochOrder.IndicesOf<long>(loop.Batches.Draw(batchSize), count, shuffles);
-        loop.Batches.Consume();
+        long[] indices = worker.Batches.Draw(batchSize).IndicesIn<long>(count, shuffles);
+        worker.Batches.Consume();
         return indices;
     }
 

@@ -1,5 +1,5 @@
+using Dpwa.Hosting;
 using Dpwa.Progress;
-using Dpwa.Training;
 
 namespace Dpwa.TorchSharp.Loading;
 
@@ -12,17 +12,16 @@ internal sealed class ListSource<TBatch>(IReadOnlyList<TBatch> batches)
     public override PlanRequest PreparePlan(int? epochs, long? steps, DpwaTrainingOptions options) =>
         base.PreparePlan(epochs, steps, options) with { BatchedItems = batches.Count };
 
-    public IEnumerable<TBatch> Next(DpwaConnection connection)
+    public IEnumerable<TBatch> Next(Worker worker)
     {
         // The last batch may be short, and programs rely on no other following it, so it waits for the end of the worker's pass.
-        TrainingLoop loop = connection.Worker.Loop;
         while (true)
         {
-            long index = Draw(loop)[0];
+            long index = Draw(worker)[0];
             bool isLastOfSeveral = index == batches.Count - 1 && index > 0;
-            if (!isLastOfSeveral || connection.WorldSize <= 1)
+            if (!isLastOfSeveral || worker.View.WorldSize <= 1)
                 return [batches[(int)index]];
-            loop.Batches.Skip(1, isHeld: true);
+            worker.Batches.Skip(1, isHeld: true);
         }
     }
 

@@ -1,4 +1,5 @@
 using System.Reflection;
+using Dpwa.Hosting;
 using TorchSharp.Modules;
 using TorchSharp.Utils;
 
@@ -38,9 +39,9 @@ internal static class LoaderSource
 internal sealed class LoaderSource<TSample, TBatch>(DataLoader<TSample, TBatch> loader, long samples)
     : IndexedSource(samples, loader.batch_size, loader.sampler is FisherYatesShuffler), IBatchSource<TBatch>
 {
-    public IEnumerable<TBatch> Next(DpwaConnection connection)
+    public IEnumerable<TBatch> Next(Worker worker)
     {
-        long[] indices = Draw(connection.Worker.Loop);
+        long[] indices = Draw(worker);
 
         // Only a worker without peers gets a short batch, at the end of an epoch. Dropping it would leave its samples unread.
         IEnumerable<long> filling = Enumerable.Range(0, loader.drop_last ? loader.batch_size - indices.Length : 0)

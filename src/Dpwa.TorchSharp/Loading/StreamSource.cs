@@ -1,6 +1,6 @@
+using Dpwa.Hosting;
 using Dpwa.Membership;
 using Dpwa.Progress;
-using Dpwa.Training;
 
 namespace Dpwa.TorchSharp.Loading;
 
@@ -36,31 +36,29 @@ internal sealed class StreamSource<TItem, TBatch>(
         return request with { Data = DataKind.Counted, Samples = 0 };
     }
 
-    public void PrepareData(DpwaConnection connection)
+    public void PrepareData(Worker worker)
     {
         if (_ownBatches is not null)
             return;
         StableHash content = SampleHashes.OfTwoReads(
             () => Open(shard: 0, count: 1).Take(IBatchSource.Probed).Select(item => SampleHashes.FieldsOf(item)), mustVary: true);
-        connection.Worker.DescribeData(own => own with { Content = content });
-        _share = new StreamShare<TItem>(
-            Open, differs: () => connection.Worker.DescribeData(own => own with { Content = default }));
+        worker.Program.Data = worker.Program.Data with { Content = content };
+        _share = new StreamShare<TItem>(Open, differs: () => worker.Program.Data = worker.Program.Data with { Content = default });
     }
 
-    public IEnumerable<TBatch> Next(DpwaConnection connection)
+    public IEnumerable<TBatch> Next(Worker worker)
     {
-        TrainingLoop loop = connection.Worker.Loop;
         while (true)
         {
-            IReadOnlyList<TItem>? items = TryRead(loop.Batches.DrawInOrder(batchSize), out long length);
+            IReadOnlyList<TItem>? items = TryRead(worker.Batches.DrawInOrder(batchSize), out long length);
             if (items is not null)
             {
-                loop.Batches.Consume();
+                worker.Batches.Consume();
                 return load(items);
             }
 
             // The batch lies beyond the end of its shard. The next draw takes that length into account.
-            loop.Batches.ShardEnded(length);
+            worker.Batches.ShardEnded(length);
         }
     }
 

@@ -30,7 +30,6 @@ internal sealed class CheckpointFile : IDisposable
     /// <summary>The number of bytes that are read at a time to verify the checksum.</summary>
     private const int HashBufferBytes = 1 << 20;
 
-    private readonly string _path;
     private readonly FileStream _file;
     private readonly Dictionary<string, long> _offsets = new(StringComparer.Ordinal);
     private readonly List<string> _problems = [];
@@ -41,7 +40,7 @@ internal sealed class CheckpointFile : IDisposable
     public CheckpointFile(string path, bool verifiesData = true)
     {
         ArgumentException.ThrowIfNullOrEmpty(path);
-        _path = path;
+        Location = path;
         try
         {
             _file = new(path, FileMode.Open, FileAccess.Read, FileShare.Read | FileShare.Delete, bufferSize: 0, FileOptions.SequentialScan);
@@ -78,6 +77,9 @@ internal sealed class CheckpointFile : IDisposable
             throw;
         }
     }
+
+    /// <summary>The path of the file.</summary>
+    public string Location { get; }
 
     public ImmutableArray<StoredTensor> Tensors { get; }
 
@@ -166,7 +168,7 @@ internal sealed class CheckpointFile : IDisposable
         }
         catch (ArgumentException e)
         {
-            throw new DpwaCheckpointException($"The checkpoint '{_path}' has no usable model: {UntrustedText.Printable(e.Message)}", e);
+            throw new DpwaCheckpointException($"The checkpoint '{Location}' has no usable model: {UntrustedText.Printable(e.Message)}", e);
         }
     }
 
@@ -201,7 +203,7 @@ internal sealed class CheckpointFile : IDisposable
         {
             string more = _problems.Count > MaxProblems ? $"; and {_problems.Count - MaxProblems} more" : "";
             string problems = string.Join("; ", _problems.Take(MaxProblems).Select(UntrustedText.Printable));
-            throw new DpwaCheckpointException($"The checkpoint '{_path}' cannot be loaded: {problems}{more}. Nothing was changed.");
+            throw new DpwaCheckpointException($"The checkpoint '{Location}' cannot be loaded: {problems}{more}. Nothing was changed.");
         }
 
         foreach (LiveTensor tensor in tensors)
@@ -333,5 +335,5 @@ internal sealed class CheckpointFile : IDisposable
     private static bool IsIOError(Exception e) => e is IOException or UnauthorizedAccessException or NotSupportedException;
 
     private DpwaCheckpointException Unreadable(Exception e) =>
-        new($"The checkpoint '{_path}' could not be read: {e.Message}", e, isTransient: true);
+        new($"The checkpoint '{Location}' could not be read: {e.Message}", e, isTransient: true);
 }

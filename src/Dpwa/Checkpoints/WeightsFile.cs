@@ -58,6 +58,22 @@ internal static partial class WeightsFile
             || name.StartsWith(CheckpointFile.Reserved, StringComparison.Ordinal);
     }
 
+    /// <summary>Loads a file into native memory. The function gets a tensor's index and size, and returns its address.</summary>
+    public static void Load(string path, ModelTensor[] model, Func<int, long, nint> memoryOf, bool takesAverage, bool isStrict)
+    {
+        using var file = new CheckpointFile(path);
+        Load(file, model, Open, takesAverage, isStrict);
+
+        LiveTensor Open(int index)
+        {
+            var stored = StoredTensor.Of(model[index]);
+            nint address = memoryOf(index, stored.ByteLength);
+            return new LiveTensor(stored, Save: Copy, Load: Copy);
+
+            void Copy(CopyElements copy) => LiveTensor.Copy(address, stored.ByteLength, copy);
+        }
+    }
+
     /// <summary>Returns the tensors that workers exchange by default, but that are not among the names in a file.</summary>
     private static string[] MissingTensors(ModelTensor[] model, HashSet<string> namesInFile)
     {

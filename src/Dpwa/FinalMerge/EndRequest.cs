@@ -12,4 +12,6 @@ internal sealed record EndRequest(
 {
     /// <summary>How long a peer may take after the training, for its last step or for a save. It may be evaluating the model.</summary>
     public static readonly TimeSpan TimeToEnd = TimeSpan.FromMinutes(10);
+
+    public static readonly TimeSpan LongestWait = TimeSpan.FromDays(10);
 }

@@ -125,16 +125,9 @@ internal sealed class EndedRun
     {
         if (!NeedsLiveModel)
             return;
-        try
-        {
-            Offer.TakeLiveModel();
-            if (IsRescueDue)
-                NoteRescueFile(_rescue.TrySaveLiveModel());
-        }
-        catch (InvalidOperationException)
-        {
-            // The program has converted or freed its tensors. The merged model remains, and the save must go on.
-        }
+        Offer.TakeLiveModel();
+        if (IsRescueDue)
+            NoteRescueFile(_rescue.TrySaveLiveModel());
     }
 
     /// <inheritdoc cref="Saving.Release"/>

@@ -23,6 +23,22 @@ internal sealed class MergeCoordinator(
     /// <summary>The size in bytes up to which all workers get the final model by default.</summary>
     private const int SmallModel = 64 * 1024;
 
+    /// <summary>How long the final merge waits for peers after a stop signal.</summary>
+    private static readonly TimeSpan TimeToLeave = TimeSpan.FromSeconds(2);
+
+    /// <summary>Returns the request for a program's call of the final merge, which may leave the timeout to the engine.</summary>
+    public EndRequest RequestFor(TimeSpan? timeout, bool isLeaving)
+    {
+        TimeSpan? longest = timeout is { } given ? Bounded(given) : DefaultTimeout();
+
+        // A worker that was told to stop has little time left. If all workers were told, they all arrive within moments.
+        if (isLeaving && (longest is null || longest > TimeToLeave))
+            longest = TimeToLeave;
+
+        // Without a plan, Dpwa cannot tell whether the workers share their data, so each one gets the final model.
+        return new EndRequest(longest, isLeaving) { WantsModel = loop.Plan.Request is null };
+    }
+
     /// <summary>
     /// Replaces the model with the final one of the run. Returns null after <paramref name="limit"/>, and the next call continues. From
     /// the end of the merge until its next step, this worker neither starts nor accepts exchanges.
@@ -80,6 +96,25 @@ internal sealed class MergeCoordinator(
         session.State = ended with { Download = null };
         ended.Run.Summarize(endedBy: null);
         return true;
+    }
+
+    /// <summary>Clamps a wait to the valid range. Throwing here would cost the program its trained model.</summary>
+    private static TimeSpan Bounded(TimeSpan wait)
+    {
+        if (wait == Timeout.InfiniteTimeSpan)
+            return EndRequest.LongestWait;
+        return TimeSpan.FromTicks(Math.Clamp(wait.Ticks, 0, EndRequest.LongestWait.Ticks));
+    }
+
+    /// <summary>Returns how long the final merge waits for peers by default; null for no limit.</summary>
+    private TimeSpan? DefaultTimeout()
+    {
+        TimeSpan deadline = context.Deadline;
+        if (sessions.Current.Watch.IsEnding || loop.Progress.IsComplete)
+            return EndRequest.TimeToEnd > deadline ? EndRequest.TimeToEnd : deadline;
+
+        // A worker that finishes early must not end a planned run, so it waits as long as its peers train.
+        return loop.Plan.Request is null ? deadline : null;
     }
 
     /// <summary>Waits until the method has published the last model. A call with a limit tries once, and may return null.</summary>

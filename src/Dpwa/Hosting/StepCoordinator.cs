@@ -14,8 +14,8 @@ namespace Dpwa.Hosting;
 /// <c>limit</c> expires, and the next call continues the wait.
 /// </summary>
 /// <remarks>
-/// <see cref="Worker"/> calls this class from the training loop, one call at a time. A step is <see cref="UpdateSend"/>
-/// followed by <see cref="UpdateWaitAsync"/>. The <see cref="Join"/> comes before the first, and the <see cref="Merge"/> after the last.
+/// <see cref="Worker"/> calls this class from the training loop, one call at a time. A step is <see cref="BeginStep"/>
+/// followed by <see cref="EndStepAsync"/>. The <see cref="Join"/> comes before the first, and the <see cref="Merge"/> after the last.
 /// </remarks>
 internal sealed class StepCoordinator(
     WorkerContext context, Heartbeats heartbeats, RunSessions sessions, TrainingStart start, IMethod method, Replica replica,
@@ -42,7 +42,7 @@ internal sealed class StepCoordinator(
     public bool WeightsLoadedReadsModel => !start.IsRecorded;
 
     /// <summary>Starts a step.</summary>
-    public void UpdateSend(double loss)
+    public void BeginStep(double loss)
     {
         TimeSpan began = context.Now;
         start.Record(hasStepped: false);
@@ -68,7 +68,7 @@ internal sealed class StepCoordinator(
     }
 
     /// <inheritdoc cref="IMethod.EndStepAsync"/>
-    public async ValueTask<UpdateResult?> UpdateWaitAsync(double loss, WaitUntil wait, TimeSpan limit)
+    public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
         start.Record(hasStepped: true);
         if (!_isWaiting)

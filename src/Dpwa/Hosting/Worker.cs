@@ -1,28 +1,39 @@
-using System.Net;
-using Dpwa.Checkpoints;
+using System.Numerics;
 using Dpwa.Configuration.Launchers;
 using Dpwa.Discovery;
 using Dpwa.FinalMerge;
-using Dpwa.Join;
 using Dpwa.Membership;
+using Dpwa.Methods;
 using Dpwa.Monitoring;
-using Dpwa.Peers;
 using Dpwa.Progress;
-using Dpwa.Relays;
-using Dpwa.Replication;
+using Dpwa.Tensors;
 using Dpwa.Training;
 using Dpwa.Transport.Rpc;
+using Dpwa.Transport.Sockets;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Hosting;
 
 /// <summary>
-/// The calls of a training loop, in the order in which it makes them: join, step, merge and close. The public API, the TorchSharp adapter
-/// and the C interface are facades over this class.
+/// The engine's interface to <see cref="DpwaConnection"/>, to TorchSharp and to the C interface. It has the calls of a training loop, in
+/// the order in which the loop makes them.
 /// </summary>
 /// <remarks>
+/// <code>
+/// Start, Bind, BeginPlan, Enter
+/// report = Step()
+/// while (report.Continues)
+///     BeginStep(); draw from Batches; train; report = Step(input)
+/// Merge, Dispose
+/// </code>
+/// <para>
+/// With the original's two calls, the program ends the step itself: <see cref="NextBatch"/>, <see cref="BeginStep"/>, train,
+/// <see cref="EndStep"/>.
+/// </para>
+/// <para>
 /// A call with a <c>limit</c> returns null or false when that expires, and continues when it is repeated, so that Python can handle Ctrl-C
 /// in between. A <c>timeout</c> spans all those repetitions.
+/// </para>
 /// </remarks>
 internal sealed class Worker : IDisposable, IAsyncDisposable
 {
@@ -31,21 +42,22 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     private const string Merging = "The final merge";
     private const string Saving = "The save";
 
-    public static readonly TimeSpan LongestWait = TimeSpan.FromDays(10);
-
-    /// <summary>How long the final merge waits for peers after a stop signal.</summary>
-    private static readonly TimeSpan TimeToLeave = TimeSpan.FromSeconds(2);
-
     private readonly WorkerAddress _self;
+    private readonly DpwaOptions _options;
     private readonly TrainingSeries _series;
-    private readonly DiscoveryWatch? _discovery;
+    private readonly WorkerRuntime _runtime;
+    private readonly WorkerParts _parts;
+    private readonly JoinRefusals _refusals;
     private readonly CallGuard _guard;
     private readonly WaitUntil _block;
+
+    /// <summary>The file through which <c>dpwa status</c> finds this run, or null.</summary>
+    private PublishedConfig? _runFile;
     private bool _hasAskedForModel;
-    private bool _hasCheckedContinuation;
+    private bool _isPlanNew;
     private long? _waitingSince;
 
-    /// <summary>Starts to listen for peers. The optional arguments replace the threads, runs and rank of this process.</summary>
+    /// <summary>Starts to listen on any network. The optional arguments replace the threads, runs and rank of this process.</summary>
     public Worker(
         string name, DpwaOptions options, INetwork network, IWaiter? waiter = null, TrainingSeries? series = null, DataShard? shard = null)
     {
@@ -54,106 +66,127 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (_series.TrialFolder is not null)
             options = TrialWorker.Isolate(options, name);
         _self = options.Worker(name);
-        Options = options;
+        _options = options;
         if (options.Discovery is { Folder: { } folder })
             FolderDiscovery.Reserve(folder, name);
         StopSignal.HandleSignalsAsInit();
 
         WorkerStart start = _series.Next(options, _self, shard ?? DataShard.Of(options, name));
-        Runtime = new(_self, options, network, start, waiter ?? new ThreadWaiter());
-        Reporter = new(name, Runtime);
-        _guard = new(release: () => Runtime.Steps?.Dispose());
-        _block = Runtime.Waiter.Block;
-        if (options.Discovery is { Gossip: null } discovery)
-            _discovery = WatchPeers(discovery);
+        _runtime = new WorkerRuntime(_self, options, network, start, waiter ?? new ThreadWaiter());
+        _parts = _runtime.Parts;
+        _refusals = _parts.CreateRefusals();
+        _guard = new CallGuard(release: () => _runtime.Steps?.Dispose());
+        _block = _parts.Waiter.Block;
+        View = new TrainingView(_runtime);
+        Program = new ProgramState(_parts.Entry, _parts.Heartbeats, _parts.Sessions, () => _parts.Model!.Supply);
+        Checkpoints = new WorkerCheckpoints(_parts.Heartbeats, _parts.History, _parts.Entry, _guard);
     }
 
-    public DpwaOptions Options { get; }
+    /// <summary>What this worker knows about the run now.</summary>
+    public TrainingView View { get; }
 
-    public WorkerRuntime Runtime { get; }
+    /// <summary>What the program tells its peers about itself, and what it gets from them.</summary>
+    public ProgramState Program { get; }
 
-    public StepReporter Reporter { get; }
+    /// <summary>The worker's part of the program's checkpoints.</summary>
+    public WorkerCheckpoints Checkpoints { get; }
 
-    /// <summary>The file through which <c>dpwa status</c> finds this run, or null. It is removed when the worker shuts down.</summary>
-    public PublishedConfig? RunFile { get; set; }
+    /// <summary>The batches of the plan.</summary>
+    /// <exception cref="InvalidOperationException">No plan has begun, which only a caller of the C interface can forget.</exception>
+    public BatchQueue Batches =>
+        Loop.Plan.Request is null ? throw new InvalidOperationException("Call dpwa_begin_plan first.") : Loop.Batches;
 
-    public WorkerParts Parts => Runtime.Parts;
-
-    /// <summary>The loop that draws the plan's batches.</summary>
-    public TrainingLoop Loop => Parts.Loop;
-
-    /// <summary>The steps of the method. The model must be known.</summary>
-    public StepCoordinator Steps => Runtime.Steps!;
-
-    public RunEntry Entry => Parts.Entry;
-
-    /// <inheritdoc cref="RunSession.Ended"/>
-    public EndedRun? Ended => Session.Ended;
+    /// <summary>The model of a program that lends a vector in each call; null if it has a parameter set.</summary>
+    public FlatVector? Vector { get; private set; }
 
     /// <summary>The log for important messages.</summary>
-    public ILogger Log => Runtime.Log;
+    public ILogger Log => _runtime.Log;
+
+    /// <summary>Whether a step has begun, and not ended.</summary>
+    public bool IsInStep { get; private set; }
+
+    private TrainingLoop Loop => _parts.Loop;
+
+    /// <summary>The steps of the method. The model must be known.</summary>
+    private StepCoordinator Steps => _runtime.Steps!;
+
+    private RunSession Session => _parts.Sessions.Current;
+
+    private EndedRun? Ended => Session.Ended;
+
+    private TimeProvider Time => _parts.Waiter.Time;
 
     /// <summary>Whether this worker still has to check if a peer has a model that is further ahead.</summary>
-    public bool NeedsModel => Options.Bootstrap != BootstrapSource.None && (!_hasAskedForModel || FollowsSaver);
+    private bool NeedsModel => _options.Bootstrap != BootstrapSource.None && (!_hasAskedForModel || FollowsSaver);
 
     /// <summary>Whether the next step begins another run, and only a peer has the final model of the last one.</summary>
     private bool FollowsSaver => (Ended?.OtherSaver ?? Session.LastSaver) is not null;
 
-    private RunSession Session => Parts.Sessions.Current;
+    /// <summary>Starts a worker of a configuration on sockets.</summary>
+    public static Worker Start(string name, DpwaOptions options) => Listen(name, options, shard: null, localRank: 0);
 
-    private TimeProvider Time => Runtime.Waiter.Time;
-
-    /// <summary>Sets the live model, once.</summary>
-    public void Bind(IParameterSet model)
+    /// <summary>Starts the worker that a launcher or a token describes, on sockets.</summary>
+    public static Worker Start(WorkerInfo info)
     {
-        using CallGuard.Scope call = _guard.Enter();
-        Runtime.Bind(model);
+        Worker worker = Listen(info.Name, info.Options, info.Shard, info.LocalRank);
+        worker._runFile = PublishedConfig.TryWrite(info.RunFile, info.Options);
+
+        // Always reported, so that a program that should have peers does not train alone unnoticed.
+        if (info is { WorldSize: 1, Options.Discovery: null })
+            worker.Log.TrainsAlone(info.Description);
+        else
+            worker.Log.Identified(info.Description);
+        return worker;
     }
 
-    /// <summary>Returns the clock, the step and the ledger. Save them with the model of the same moment, between two steps.</summary>
-    public CheckpointState ExportState() => CaptureState().Value;
-
-    /// <inheritdoc cref="RunCheckpoint.Capture"/>
-    public Lazy<CheckpointState> CaptureState()
+    /// <summary>Repeats a call with a limit until it has a result. Returns null if it is canceled first.</summary>
+    public static T? Repeat<T>(Func<TimeSpan, T> call, CancellationToken ct)
     {
-        using CallGuard.Scope call = _guard.Enter();
-        return RunCheckpoint.Capture(Parts.History, Parts.Entry);
+        T? result = default;
+        while (result is null && !StopSignal.Cancels(ct))
+            result = call(StopSignal.LimitFor(ct));
+        return result;
     }
 
-    /// <summary>Continues from an exported state. Without peers, training goes on bit for bit as if it had not been interrupted.</summary>
-    /// <param name="state">The state.</param>
-    /// <param name="path">Its file, if that is a <see cref="CheckpointFile"/>; see <see cref="RollbackCheck"/>.</param>
-    /// <exception cref="InvalidOperationException">Training has started.</exception>
-    /// <exception cref="ArgumentException">A number is out of range. Nothing was changed.</exception>
-    public void ImportState(CheckpointState state, string? path = null)
+    /// <summary>Sets the live model, once. With null, it is the <see cref="Vector"/>. If that fails, the worker shuts down.</summary>
+    public void Bind(IParameterSet? model)
     {
-        if (RunCheckpoint.ProblemOf(state) is { } problem)
-            throw new ArgumentException($"The worker state is invalid: {problem}.", nameof(state));
-        using CallGuard.Scope call = _guard.Enter();
-        Runtime.ThrowIfBegun();
-        RunCheckpoint.Import(state, Parts.History, Parts.Entry);
-        if (path is not null)
-            NeighboringCheckpoints.Compare(path, state, Entry.Rollback);
+        try
+        {
+            if (model is null)
+                Vector = new FlatVector(BindLayout);
+            else
+                BindLayout(model);
+        }
+        catch
+        {
+            // The user's parameter set or method has failed, and the worker already holds its port.
+            Dispose();
+            throw;
+        }
     }
 
-    public CheckpointOrder NewCheckpointOrder() => new(Parts.Heartbeats, Parts.History);
-
-    /// <summary>Changes the hashes of this worker's data that the peers compare; see <see cref="DataCheck"/>.</summary>
-    public void DescribeData(Func<DataHashes, DataHashes> change) => Session.Data.Describe(change(Session.Data.Own));
+    /// <inheritdoc cref="StepCoordinator.WeightsLoaded"/>
+    public void WeightsLoaded()
+    {
+        // Before the first step, the call would read the model, but a vector is not available now.
+        if (Vector is not null && _runtime.Steps is not { WeightsLoadedReadsModel: false })
+            return;
+        using CallGuard.Scope call = _guard.Enter();
+        Steps.WeightsLoaded();
+    }
 
     /// <summary>Declares the plan of a loop. After a final merge, that begins a new run.</summary>
     public void BeginPlan(PlanRequest request)
     {
         using CallGuard.Scope call = _guard.Enter();
         LeaveEndedRun();
-        Parts.Sessions.BeginNextIfEnded();
+        _parts.Sessions.BeginNextIfEnded();
         Loop.Begin(request);
-        Parts.Rejections.Begin();
+        _parts.Rejections.Begin();
+        _isPlanNew = request.Length > 0;
         if (request.StepsDone > 0)
-        {
-            Entry.Experiment.HasCheckpoint = true;
-            Entry.Rollback.LoadSteps(request.StepsDone);
-        }
+            Checkpoints.ImportSteps(request.StepsDone);
     }
 
     /// <inheritdoc cref="JoinCoordinator.FindRunAsync"/>
@@ -162,15 +195,17 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         using CallGuard.Scope call = _guard.Enter();
         if (!NeedsModel)
             return false;
-        WaitForDiscovery(Options.Timeout, Options.Timeout);
+        _runtime.WaitForDiscovery(_options.Timeout, _options.Timeout);
         return ResultOf(Steps.Join.FindRunAsync(_block, limit));
     }
 
-    /// <summary>Tells the peers and the relay about the checkpoints, for the next main process.</summary>
-    public void PublishMainState(MainState state)
+    /// <summary>Enters the run before the first step, which otherwise does that. A late worker copies a peer's model.</summary>
+    public BootstrapResult? Enter(TimeSpan limit)
     {
-        Parts.Heartbeats.Publish(state);
-        Parts.Model!.Supply.SendMainState();
+        BootstrapResult? result = JoinIfNeeded(limit);
+        if (result is not null)
+            Loop.Progress.Refresh();
+        return result;
     }
 
     /// <summary>Copies the model of a peer that is already training.</summary>
@@ -184,90 +219,98 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             PrepareJoin();
 
         long start = BeginOrContinueWait();
-        TimeSpan longest = timeout ?? (isOptional ? Options.Timeout : Parts.Endpoint.Deadline);
+        TimeSpan longest = timeout ?? (isOptional ? _options.Timeout : _parts.Endpoint.Deadline);
         BootstrapResult? result = null;
-        bool knowsPeers = WaitForDiscovery(longest - Time.GetElapsedTime(start), limit);
+        bool knowsPeers = _runtime.WaitForDiscovery(longest - Time.GetElapsedTime(start), limit);
         if (knowsPeers)
             result = ResultOf(Steps.Join.JoinAsync(longest, isOptional, _block, limit));
+        _guard.Unfinished = result is null ? Joining : null;
         if (result is not { } joined)
-        {
-            _guard.Unfinished = Joining;
             return null;
-        }
 
-        _guard.Unfinished = null;
         _waitingSince = null;
-        if (joined.Refusal is { } refusal)
-            throw Refused(refusal);
-        ThrowIfRejected();
-        CheckContinuation(joined);
+        _refusals.ThrowIfRefused(joined);
         _hasAskedForModel = true;
         if (!joined.HasModel && !isOptional)
-            Runtime.Log.NotBootstrapped(joined.Reason!);
+            Log.NotBootstrapped(joined.Reason!);
         return joined with { Waited = Time.GetElapsedTime(start) };
     }
 
-    /// <summary>Copies the run's model if this worker still <see cref="NeedsModel"/> and a peer is far ahead.</summary>
-    public BootstrapResult? Enter(TimeSpan limit) => NeedsModel ? Join(timeout: null, limit, isOptional: true) : default(BootstrapResult);
-
-    /// <summary>Repeats a call with a limit until it has a result. Returns null if it is canceled first.</summary>
-    public static T? Repeat<T>(Func<TimeSpan, T?> call, CancellationToken ct)
-        where T : struct
+    /// <summary>Ends the step that is under way, if there is one, and reports whether and how to take the next.</summary>
+    /// <param name="input">What the program has done since the last call. A repetition must not count it again.</param>
+    /// <param name="limit">The limit of this call.</param>
+    public StepReport? Step(in StepInput input, TimeSpan limit)
     {
-        T? result = null;
-        while (result is null && !StopSignal.Cancels(ct))
-            result = call(StopSignal.LimitFor(ct));
-        return result;
-    }
+        Loop.Batches.Count(input.DrawnBatches, input.ChosenSamples, input.Tokens);
+        _parts.Sessions.Role.HasTracker = input.HasTracker;
+        UpdateResult? update = null;
+        if (IsInStep)
+        {
+            update = EndStep(input.Loss, limit);
+            if (update is null)
+                return null;
+        }
 
-    /// <summary>Returns true if the loop should take another step. Before the first, a late joiner copies a peer's model.</summary>
-    public bool? Continues(TimeSpan limit)
-    {
-        if (Enter(limit) is null)
+        if (Continues(limit) is not { } continues)
             return null;
-        ThrowIfRejected();
-        CheckContinuation(joined: default);
-        Parts.Rejections.Enter();
-        Parts.Watch.Begin();
-        return Loop.Continues(Session.Watch);
+        return new StepReport
+        {
+            Update = update,
+            Continues = continues,
+            Scale = Scale(input.Optimizer, input.Scaling, input.Slope),
+            IsMain = View.IsMain,
+            StandsIn = _parts.Sessions.Role.IsTemporary,
+            RelativeSize = View.RelativeSize,
+            HasSchedules = _parts.Entry.HasSchedules,
+        };
     }
 
-    /// <summary>Starts a step. Before the first, a late joiner copies a peer's model.</summary>
-    public bool TrySend(double loss, TimeSpan limit)
+    /// <summary>Returns the shuffled indices for the next step; none at the end of the run. A plan without samples has only 0.</summary>
+    public T[]? NextBatch<T>(TimeSpan limit)
+        where T : IBinaryInteger<T>
     {
-        bool hasJoined = Enter(limit) is not null;
-        if (hasJoined)
-            Send(loss);
-        return hasJoined;
+        BatchQueue batches = Batches;
+        if (Continues(limit) is not { } continues)
+            return null;
+        if (_isPlanNew && !continues && !View.IsEnding)
+            _runtime.Log.Once("empty loop")?.LoopIsEmpty();
+        _isPlanNew = false;
+        if (!continues)
+            return [];
+
+        PlanRequest request = Loop.Plan.Request!;
+        DrawnBatch batch = batches.Draw(request.Batch);
+        batches.Consume();
+        return request.Samples == 0 ? [T.Zero] : batch.IndicesIn<T>(request.Samples);
     }
 
-    /// <summary>Starts a step with the model as it is.</summary>
-    public void Send(double loss)
+    /// <summary>Begins a step and its exchange. Before the first, a late worker copies a peer's model.</summary>
+    public bool BeginStep(double loss, TimeSpan limit)
     {
+        if (Vector is null && JoinIfNeeded(limit) is null)
+            return false;
+
         using CallGuard.Scope call = _guard.Enter();
         LeaveEndedRun();
-        ThrowIfRejected();
-        CheckContinuation(joined: default);
-        Parts.Rejections.Enter();
+        _refusals.ThrowIfRefused();
+        _parts.Rejections.Enter();
         _waitingSince = null;
-        Reporter.Sent();
-        Steps.UpdateSend(loss);
-        Parts.Start.Program?.NoteProgress(Parts.Heartbeats.Id.Number, Loop.Progress.Fraction ?? 0);
+        _runtime.CountSend();
+        Steps.BeginStep(loss);
+        IsInStep = true;
+        _parts.Start.Program?.NoteProgress(_parts.Heartbeats.Id.Number, View.Progress ?? 0);
+        return true;
     }
 
-    /// <summary>Ends a step.</summary>
-    public UpdateResult? Wait(double loss, TimeSpan limit) => ResultOf(WaitAsync(loss, _block, limit));
+    /// <inheritdoc cref="TrainingLoop.Scale"/>
+    public OptimizerScale Scale(OptimizerKind optimizer, ScalingMode mode, Slope? slope = null) => Loop.Scale(optimizer, mode, slope);
 
-    /// <inheritdoc cref="StepCoordinator.WeightsLoaded"/>
-    public void WeightsLoaded()
-    {
-        using CallGuard.Scope call = _guard.Enter();
-        Steps.WeightsLoaded();
-    }
+    /// <summary>Ends a step: enters it into the ledger, and lets the method change the live model.</summary>
+    public UpdateResult? EndStep(double loss, TimeSpan limit) => ResultOf(EndStepAsync(loss, _block, limit));
 
     /// <summary>Ends the training for all workers; see <see cref="StopRequest"/>.</summary>
     public void Stop(string? reason, bool suspends) =>
-        Parts.Heartbeats.Publish(new StopRequest(_self.Name, reason ?? "its program requested the stop", suspends));
+        _parts.Heartbeats.Publish(new StopRequest(_self.Name, reason ?? "its program requested the stop", suspends));
 
     /// <summary>Ends the run on this worker; see <see cref="DpwaConnection.FinalMerge(double, TimeSpan?, CancellationToken)"/>.</summary>
     public MergeResult Merge(TimeSpan? timeout, CancellationToken ct)
@@ -287,25 +330,22 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public MergeResult? Merge(TimeSpan? timeout, TimeSpan limit, bool isLeaving = false)
     {
         using CallGuard.Scope call = _guard.Enter(Merging);
-        Parts.Trial?.End();
+        IsInStep = false;
+        _parts.Trial?.End();
         if (_guard.Unfinished is null)
             LeaveEndedRun();
         Loop.Progress.Refresh();
-        TimeSpan? longest = Bounded(timeout) ?? DefaultMergeTimeout();
-
-        // A worker that was told to stop has little time left. If all workers were told, they all arrive within moments.
-        if (isLeaving && (longest is null || longest > TimeToLeave))
-            longest = TimeToLeave;
-
-        // Without a plan, Dpwa cannot tell whether the workers share their data, so each one gets the final model.
-        var request = new EndRequest(longest, isLeaving) { WantsModel = Loop.Plan.Request is null };
+        EndRequest request = Steps.Merge.RequestFor(timeout, isLeaving);
         MergeResult? result = ResultOf(Steps.Merge.MergeAsync(request, _block, limit));
         _guard.Unfinished = result is null ? Merging : null;
-        if (result is not null && Ended!.End.CutOffFrom is [_, ..] peers)
+        if (result is null)
+            return null;
+
+        EndedRun ended = Ended!;
+        if (ended.End.CutOffFrom is [_, ..] peers)
             throw Steps.Rescue.Save(peers);
-        result?.TakeFinalModel = () => TryTakeFinalModel(Timeout.InfiniteTimeSpan);
-        if (Ended is { } ended)
-            result?.KeepFinalModel = () => KeepFinalModel(ended);
+        result.TakeFinalModel = () => TryTakeFinalModel(Timeout.InfiniteTimeSpan);
+        result.KeepFinalModel = () => KeepFinalModel(ended);
         return result;
     }
 
@@ -318,15 +358,47 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         return isDone;
     }
 
+    /// <inheritdoc cref="EndedRun.KeepFinalModel"/>
+    public void KeepFinalModel() => KeepFinalModel(Ended);
+
+    /// <inheritdoc cref="EndedRun.ReleaseStandbys"/>
+    public void ReleaseStandbys(bool trainsAgain) => Ended?.ReleaseStandbys(trainsAgain);
+
     /// <inheritdoc cref="EndedRun.LingerAsync"/>
     /// <remarks>Closing the worker does this too, unless the caller has tried it and given up.</remarks>
     public bool TryLinger(TimeSpan limit) => Ended is not { } ended || ResultOf(ended.LingerAsync(_block, limit));
 
     /// <summary>Tells the peers that this worker shuts down, and ends its connections.</summary>
-    public ValueTask DisposeAsync() => CloseAsync(Runtime.Waiter.WaitAsync, static task => task);
+    public ValueTask DisposeAsync() => CloseAsync(_parts.Waiter.WaitAsync, static task => task);
 
     /// <summary>Does the same as <see cref="DisposeAsync"/>, without the thread pool.</summary>
     public void Dispose() => CloseAsync(_block, Block).AsTask().Wait();
+
+    /// <inheritdoc cref="DpwaConnection.AddSamples"/>
+    public void AddSamples(long count) => _runtime.StepHistory.AddSamples(count);
+
+    /// <inheritdoc cref="DpwaConnection.AddPeer"/>
+    public void AddPeer(WorkerAddress peer)
+    {
+        (_options with { Workers = [peer] }).Validate();
+        _parts.Endpoint.AddPeer(peer);
+    }
+
+    /// <inheritdoc cref="DpwaConnection.RemovePeer"/>
+    public bool RemovePeer(string name) => _parts.Endpoint.RemovePeer(name);
+
+    private static Worker Listen(string name, DpwaOptions options, DataShard? shard, int localRank)
+    {
+        ArgumentNullException.ThrowIfNull(name);
+        ArgumentNullException.ThrowIfNull(options);
+        var worker = new Worker(name, options, new SocketHost(options, name), shard: shard);
+        WorkerListener.WarnIfOpen(options, worker.View.EndPoint, worker._runtime.Log);
+
+        // The workers that a launcher starts on one machine inherit the same variables.
+        if (localRank == 0)
+            VariableCheck.WarnOnce(options, worker.Log);
+        return worker;
+    }
 
     private static ValueTask Block(ValueTask task)
     {
@@ -339,18 +411,17 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         ? call.Result
         : throw new InvalidOperationException("Internal error: a blocking call returned before its result was ready.");
 
-    /// <summary>Clamps a wait to the valid range. Throwing here would cost the program its trained model.</summary>
-    private static TimeSpan? Bounded(TimeSpan? wait)
-    {
-        if (wait is not { } given)
-            return null;
-        if (given == Timeout.InfiniteTimeSpan)
-            return LongestWait;
-        return TimeSpan.FromTicks(Math.Clamp(given.Ticks, 0, LongestWait.Ticks));
-    }
-
     /// <summary>Returns the timestamp of the first of the repeated calls that make up a wait.</summary>
     private long BeginOrContinueWait() => _waitingSince ??= Time.GetTimestamp();
+
+    private void BindLayout(IParameterSet model)
+    {
+        using CallGuard.Scope call = _guard.Enter();
+        _runtime.Bind(model);
+    }
+
+    private BootstrapResult? JoinIfNeeded(TimeSpan limit) =>
+        NeedsModel ? Join(timeout: null, limit, isOptional: true) : default(BootstrapResult);
 
     private void PrepareJoin()
     {
@@ -364,81 +435,49 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             Steps.Rescue.Restore();
     }
 
-    /// <summary>Before the first step, throws if this job would begin a run again, or may not continue a suspended one.</summary>
-    private void CheckContinuation(in BootstrapResult joined)
+    /// <summary>Returns true if the loop should take another step. Before the first, a late worker copies a peer's model.</summary>
+    private bool? Continues(TimeSpan limit)
     {
-        if (_hasCheckedContinuation)
-            return;
+        // A vector can be replaced only in a call that lends it, so such a worker enters the run when it begins a step.
+        if (Vector is not null)
+            return Loop.Continues(Session.Watch);
 
-        bool hasModelOfPeer = joined.HasModel && joined.Peer != Relay.Name;
-        string otherwise = joined.HasModel ? "continue from the relay's model" : "train from the beginning";
-        if (!hasModelOfPeer && FindsRunSuspended() && Entry.Experiment.RefusalBySuspendedRun(origin: 0, otherwise) is { } refusal)
-            throw Refused(refusal);
-        if (!joined.HasModel && WouldBeginAgain() && Entry.Experiment.RefusalByLostProgress() is { } reason)
-            throw Refused(reason);
-
-        _hasCheckedContinuation = true;
-        Parts.Relays?.ContinueRun();
+        if (JoinIfNeeded(limit) is null)
+            return null;
+        _refusals.ThrowIfRefused();
+        _parts.Rejections.Enter();
+        Session.Watch.Begin();
+        return Loop.Continues(Session.Watch);
     }
 
-    /// <summary>Returns true if the run had made progress before this command was restarted, and neither it nor a peer has that.</summary>
-    private bool WouldBeginAgain()
+    private async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
-        if (Parts.Start.Program?.HadAdvanced(Parts.Heartbeats.Id.Number) is not true || Parts.History.ContainedSteps > 0)
-            return false;
-        if (Parts.Heartbeats.View.Alive.Any(peer => peer.HasStepped))
-            return false;
+        using CallGuard.Scope call = _guard.Enter();
+        if (_runtime.Steps is not { } steps)
+            return StepResults.Nothing();
+        long start = BeginOrContinueWait();
+        if (await steps.EndStepAsync(loss, wait, limit).ConfigureAwait(false) is not { } ended)
+            return null;
 
-        // A worker whose run has ended without it takes no step anyway.
-        Parts.Watch.Begin();
-        return !Parts.Watch.IsEnding;
+        IsInStep = false;
+        _waitingSince = null;
+        UpdateResult result = ended with { Waited = Time.GetElapsedTime(start) };
+        _runtime.CountWait(result, loss);
+        _parts.Trial?.Stepped();
+        return result;
     }
 
-    /// <summary>A program may save after it has closed the worker, or while another thread does. The model is out of reach then.</summary>
-    private void KeepFinalModel(EndedRun ended)
+    private void KeepFinalModel(EndedRun? ended)
     {
         try
         {
             using CallGuard.Scope call = _guard.Enter();
-            ended.KeepFinalModel();
+            ended?.KeepFinalModel();
         }
         catch (InvalidOperationException)
         {
-            // The relay keeps the merged model, and the save must go on.
+            // The program has closed the worker, or has converted or freed its tensors. The merged model remains, and the save must go on.
         }
-    }
-
-    /// <summary>Returns true if this process belongs to a run that is suspended, and no peer continues it; otherwise, false.</summary>
-    private bool FindsRunSuspended()
-    {
-        // Without a token, a program that the user starts again is a new run.
-        if (!Parts.Start.IsReturning || Parts.Heartbeats.Id.Number > 1)
-            return false;
-        if (Parts.Heartbeats.View.Alive.Any(peer => peer.HasStepped))
-            return false;
-
-        // If a later training of the program is suspended, the job has not come to its checkpoint yet.
-        return Parts.Watch.IsMarkedSuspended || Parts.Relays is { FoundRunSuspended: true, Saved: not { Run: > 1 } };
-    }
-
-    private DiscoveryWatch WatchPeers(DiscoveryOptions discovery) => new(
-        new FolderDiscovery(Path.GetFullPath(discovery.Folder!)),
-        _self with { Port = ((IPEndPoint)Runtime.EndPoints[0]).Port },
-        discovery.Workers,
-        Parts.Endpoint.AddPeer,
-        peer => Parts.Endpoint.RemovePeer(peer),
-        why => Log.DiscoveryFailed(discovery.ToString(), why),
-        Options.TimeProvider);
-
-    /// <summary>Returns how long the final merge waits for peers by default; null for no limit.</summary>
-    private TimeSpan? DefaultMergeTimeout()
-    {
-        TimeSpan deadline = Parts.Endpoint.Deadline;
-        if (Parts.Watch.IsEnding || Loop.Progress.IsComplete)
-            return EndRequest.TimeToEnd > deadline ? EndRequest.TimeToEnd : deadline;
-
-        // A worker that finishes early must not end a planned run, so it waits as long as its peers train.
-        return Loop.Plan.Request is null ? deadline : null;
     }
 
     /// <summary>Waits for the peers that need the last run's final model. Training never waits for the relay.</summary>
@@ -448,93 +487,17 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         TryLinger(Timeout.InfiniteTimeSpan);
     }
 
-    private void ThrowIfRejected()
-    {
-        if (Parts.Rejections.Find() is { } rejection)
-            throw Rejected(rejection.Peer, rejection.Reason);
-        if (Options.HeldRank is { Lost.IsCompleted: true })
-            throw new DpwaJoinException($"Another machine has taken over {_self.Name} while this one was unreachable. Join the run again.");
-        if (Options.HeldRank is { Stopped: { IsCompleted: true } stopped })
-            throw DpwaJoinException.StoppedBy(stopped.Result);
-        if (Entry.LatestTraining != 0)
-            ThrowIfFinishedBefore(Entry.LatestTraining);
-    }
-
-    /// <summary>Refuses to repeat a training that the run has left behind. With a checkpoint, the program only passes through it.</summary>
-    private void ThrowIfFinishedBefore(byte latest)
-    {
-        RunId own = Parts.Heartbeats.Id;
-        if (own.Precedes(new RunId { Number = latest }) && !Entry.Experiment.HasCheckpoint)
-        {
-            throw Refused($"the run has reached training {latest} of its command, but this process is at training {own.Number}, which has "
-                + "ended and would be repeated. To continue, let the program resume from its checkpoints. To train anew, start another "
-                + "run; with a token, add --run NAME");
-        }
-
-        Entry.LatestTraining = 0;
-    }
-
-    private DpwaConfigurationException Rejected(PeerRecord peer, Failure reason)
-    {
-        // Only another model needs details from the peer: the first tensor that differs.
-        if (reason.Kind != FailureKind.OtherModel)
-            return Refused(reason.Sentence);
-
-        Task<Failure> details = Parts.Tasks.Run(() => Parts.Model!.Parts.Contacts.ExplainAsync(peer, reason).AsTask(), reason);
-        bool hasDetails = ResultOf(_block(() => details.IsCompleted, Options.Timeout));
-        if (hasDetails)
-            reason = details.Result;
-        return Refused(reason.Sentence);
-    }
-
-    private DpwaConfigurationException Refused(string why)
-    {
-        Parts.Start.Launcher?.Mark(_self.Name, WorkerMark.CannotJoin);
-        var error = new ConfigurationError(File: null, Line: 0, Column: 0, $"This worker cannot join the run: {why}.");
-        return new DpwaConfigurationException([error]);
-    }
-
-    /// <summary>Waits until the peers have been discovered. Returns false if <paramref name="limit"/> expires first.</summary>
-    private bool WaitForDiscovery(TimeSpan left, TimeSpan limit)
-    {
-        if (_discovery is null || left <= TimeSpan.Zero)
-            return true;
-        if (limit >= TimeSpan.Zero && limit < left)
-            return _discovery.FirstRead.Wait(limit);
-
-        // The whole timeout ends within this call. After it, the worker goes on with the peers that it knows.
-        _discovery.FirstRead.Wait(left);
-        return true;
-    }
-
-    /// <summary>Ends a step, and waits with <paramref name="wait"/> if the method needs its exchange.</summary>
-    public async ValueTask<UpdateResult?> WaitAsync(double loss, WaitUntil wait, TimeSpan limit)
-    {
-        using CallGuard.Scope call = _guard.Enter();
-        long start = BeginOrContinueWait();
-        if (await Steps.UpdateWaitAsync(loss, wait, limit).ConfigureAwait(false) is not { } ended)
-            return null;
-
-        _waitingSince = null;
-        UpdateResult result = ended with { Waited = Time.GetElapsedTime(start) };
-        Reporter.Waited(result, loss);
-        Parts.Trial?.Stepped();
-        return result;
-    }
-
     private async ValueTask CloseAsync(WaitUntil wait, WaitForTask finish)
     {
         if (!_guard.TryBeginClose())
             return;
         if (Ended is { HasLingered: false } ended)
             await ended.LingerAsync(wait, Timeout.InfiniteTimeSpan).ConfigureAwait(false);
-        if (_discovery is not null)
-            await finish(_discovery.DisposeAsync()).ConfigureAwait(false);
-        RunFile?.Dispose();
+        _runFile?.Dispose();
         bool hasEndedRun = Ended is { EndsRun: true };
-        if (hasEndedRun || Runtime.Steps is { HasTrained: true })
-            _series.Closed(Options, _self, Parts.Heartbeats.Id, hasEndedRun, Ended?.OtherSaver);
-        await Runtime.CloseAsync(wait, finish).ConfigureAwait(false);
+        if (hasEndedRun || _runtime.Steps is { HasTrained: true })
+            _series.Closed(_options, _self, _parts.Heartbeats.Id, hasEndedRun, Ended?.OtherSaver);
+        await _runtime.CloseAsync(wait, finish).ConfigureAwait(false);
         _guard.EndClose();
     }
 }

@@ -2,6 +2,7 @@ using Dpwa.Discovery;
 using Dpwa.Join;
 using Dpwa.Membership;
 using Dpwa.Methods;
+using Dpwa.Peers;
 using Dpwa.Progress;
 using Dpwa.Relays;
 using Dpwa.Replication;
@@ -132,6 +133,10 @@ internal sealed class WorkerParts
         return modelParts;
     }
 
+    /// <summary>The simulator's bare workers have no program, and so no use for these.</summary>
+    public JoinRefusals CreateRefusals() =>
+        new(Endpoint, Heartbeats, History, Sessions, Entry, Rejections) { Start = Start, Relays = Relays, Explain = Explain };
+
     /// <summary>Returns true if a relay is known to keep a model of this run; otherwise, false.</summary>
     public bool RelayHasModel() =>
         Relays?.Saved is { Run: > 0 }
@@ -146,6 +151,13 @@ internal sealed class WorkerParts
             Endpoint.Connections.AbortBusy();
         Heartbeats.Sender.Wake();
         Waiter.Changed();
+    }
+
+    private Failure Explain(PeerRecord peer, Failure reason)
+    {
+        Task<Failure> details = Tasks.Run(() => Model!.Parts.Contacts.ExplainAsync(peer, reason).AsTask(), fallback: reason);
+        bool hasDetails = Waiter.Block(() => details.IsCompleted, Endpoint.Options.Timeout).AsTask().Result;
+        return hasDetails ? details.Result : reason;
     }
 
     /// <summary>Only sparse gossip sends nothing but broadcasts, so only it can do without a circuit to each peer behind a relay.</summary>

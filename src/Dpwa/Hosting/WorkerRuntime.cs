@@ -1,5 +1,6 @@
 using System.Net;
 using Dpwa.Configuration;
+using Dpwa.Discovery;
 using Dpwa.Methods;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
@@ -22,6 +23,9 @@ internal sealed class WorkerRuntime
     /// <summary>How long running exchanges may take to finish when the worker shuts down.</summary>
     private static readonly TimeSpan TimeToFinish = TimeSpan.FromMilliseconds(200);
 
+    /// <summary>The number of consecutive <c>UpdateSend</c> calls without <c>UpdateWait</c> that triggers a warning.</summary>
+    private const int ForgottenWaits = 20;
+
     private readonly WorkerAddress _self;
     private readonly DpwaOptions _options;
     private readonly INetwork _network;
@@ -29,6 +33,8 @@ internal sealed class WorkerRuntime
     private readonly DateTimeOffset _started;
     private readonly IDisposable _observed;
     private readonly RpcEndpoint _endpoint;
+    private readonly DiscoveryWatch? _discovery;
+    private int _sendsWithoutWait;
 
     /// <exception cref="DpwaBindException">The address is in use or does not belong to this machine.</exception>
     public WorkerRuntime(WorkerAddress self, DpwaOptions options, INetwork network, WorkerStart start, IWaiter waiter)
@@ -49,15 +55,14 @@ internal sealed class WorkerRuntime
         Parts.Addresses?.Begin(self.Port == 0 ? self with { Port = ((IPEndPoint)EndPoints[0]).Port } : self);
         Parts.Begin();
         _observed = DpwaMeter.Observe(() => Status(after: ulong.MaxValue));
+        if (options.Discovery is { Gossip: null } discovery)
+            _discovery = WatchPeers(discovery);
     }
 
     public WorkerParts Parts { get; }
 
     /// <summary>The calls of the training loop; null until the layout of the model is known.</summary>
     public StepCoordinator? Steps { get; private set; }
-
-    /// <summary>Lets the training thread wait for the worker.</summary>
-    public IWaiter Waiter => Parts.Waiter;
 
     /// <summary>The addresses on which the worker listens.</summary>
     public IReadOnlyList<EndPoint> EndPoints { get; }
@@ -66,8 +71,6 @@ internal sealed class WorkerRuntime
 
     /// <summary>The results of the steps.</summary>
     public StepHistory StepHistory { get; }
-
-    public double Clock => Parts.History.Version.Clock;
 
     public IReadOnlyList<PeerStatus> Peers
     {
@@ -80,25 +83,40 @@ internal sealed class WorkerRuntime
 
     private WorkerPhase Phase => Parts.Sessions.Current.State.Phase;
 
-    /// <summary>Whether the worker has made a step, or has taken a clock from a peer or a checkpoint.</summary>
-    public bool HasBegun => Parts.History.Step != 0 || Clock != 0;
-
-    /// <summary>Throws if it is too late to restore a state.</summary>
-    /// <exception cref="InvalidOperationException">Training has started, also if that was in an earlier run or by a peer.
-    /// </exception>
-    public void ThrowIfBegun()
-    {
-        if (HasBegun)
-            throw new InvalidOperationException(
-                $"Training has already started (step {Parts.History.Step}, clock {Clock:0.###}). Restore a state before the first "
-                    + "step of a new worker, and before you copy the model of a peer.");
-    }
-
     /// <summary>Sets the live model, once its layout is known.</summary>
     public void Bind(IParameterSet parameters)
     {
         Parts.Bind(parameters, ShareMemory(parameters.Layout));
         Steps = new TrainerWiring(Parts).CreateSteps();
+    }
+
+    /// <summary>Waits until the peers have been discovered. Returns false if <paramref name="limit"/> expires first.</summary>
+    public bool WaitForDiscovery(TimeSpan left, TimeSpan limit)
+    {
+        if (_discovery is null || left <= TimeSpan.Zero)
+            return true;
+        if (limit >= TimeSpan.Zero && limit < left)
+            return _discovery.FirstRead.Wait(limit);
+
+        // The whole timeout ends within this call. After it, the worker goes on with the peers that it knows.
+        _discovery.FirstRead.Wait(left);
+        return true;
+    }
+
+    /// <summary>Counts the beginning of a step, to warn of a loop that never ends one.</summary>
+    public void CountSend()
+    {
+        _sendsWithoutWait++;
+        if (_sendsWithoutWait == ForgottenWaits)
+            Log.UpdateWaitMissing(ForgottenWaits, Wording.Current.UpdateWait);
+    }
+
+    /// <summary>Reports the end of a step to the metrics and the status.</summary>
+    public void CountWait(in UpdateResult result, double loss)
+    {
+        _sendsWithoutWait = 0;
+        DpwaMeter.Updated(_self.Name, result);
+        StepHistory.Waited(result, loss, Parts.History.Step);
     }
 
     /// <summary>
@@ -142,7 +160,7 @@ internal sealed class WorkerRuntime
             Started = _started,
             Now = _options.TimeProvider.GetUtcNow(),
             Phase = Phase,
-            Clock = Clock,
+            Clock = Parts.History.Version.Clock,
             Step = Parts.History.Step,
             BytesSent = _endpoint.Upload.Bytes,
             Fingerprint = Parts.Layout?.Fingerprint ?? 0,
@@ -167,17 +185,19 @@ internal sealed class WorkerRuntime
     /// <summary>Tells the peers that the worker shuts down, and ends its connections.</summary>
     public async ValueTask CloseAsync(WaitUntil wait, WaitForTask finish)
     {
+        if (_discovery is not null)
+            await finish(_discovery.DisposeAsync()).ConfigureAwait(false);
         Parts.Sessions.Current.Ended?.Close();
         byte[] record = Parts.Heartbeats.Close();
         _observed.Dispose();
         Parts.Model?.Method.Close();
 
         // Let running calls finish, so that peers see a clean shutdown instead of a failure.
-        long start = Waiter.Time.GetTimestamp();
+        long start = Parts.Waiter.Time.GetTimestamp();
         while (true)
         {
             bool isClosed = _endpoint.TryClose(record);
-            if (isClosed || Waiter.Time.GetElapsedTime(start) >= TimeToFinish)
+            if (isClosed || Parts.Waiter.Time.GetElapsedTime(start) >= TimeToFinish)
                 break;
             await wait(static () => false, TimeToFinish / 40).ConfigureAwait(false);
         }
@@ -202,6 +222,15 @@ internal sealed class WorkerRuntime
             status = status with { Sketch = _sketches.Of(snapshot) };
         return status.Encode();
     }
+
+    private DiscoveryWatch WatchPeers(DiscoveryOptions discovery) => new(
+        new FolderDiscovery(Path.GetFullPath(discovery.Folder!)),
+        _self with { Port = ((IPEndPoint)EndPoints[0]).Port },
+        discovery.Workers,
+        _endpoint.AddPeer,
+        peer => _endpoint.RemovePeer(peer),
+        why => Log.DiscoveryFailed(discovery.ToString(), why),
+        _options.TimeProvider);
 
     /// <summary>Whether another worker runs on the same host, according to the configuration.</summary>
     private bool HasNeighbors() =>

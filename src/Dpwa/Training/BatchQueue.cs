@@ -105,8 +105,15 @@ internal sealed class BatchQueue(WorkerContext context, ReplicaHistory history, 
             _chosenUpTo = first + batch.Fresh;
     }
 
-    /// <summary>Counts tokens of the current step.</summary>
-    public void AddTokens(long count) => _tokensInStep += count;
+    /// <summary>Records what the current step has trained on: drawn batches or samples of the program's own choice, and tokens.</summary>
+    public void Count(int drawnBatches, int chosenSamples = 0, long tokens = 0)
+    {
+        if (chosenSamples > 0 && plan.Request is not null)
+            CountChosen(chosenSamples);
+        for (int batch = 0; batch < drawnBatches; batch++)
+            Consume();
+        _tokensInStep += Math.Max(0, tokens);
+    }
 
     /// <summary>Records that the current step trains on the oldest batch that has been drawn, if there is one.</summary>
     public void Consume()

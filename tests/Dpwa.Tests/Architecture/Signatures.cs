@@ -21,6 +21,10 @@ internal static partial class Signatures
     public static HashSet<string> TypesIn(TypeDefinition type) =>
         [.. TypeName().Matches(string.Join(' ', In(type))).Select(match => match.Value)];
 
+    /// <summary>Returns the full names of the library's types in a reference, such as a generic one.</summary>
+    public static IEnumerable<string> TypesInReference(TypeReference type) =>
+        TypeName().Matches(type.FullName).Select(match => match.Value);
+
     [GeneratedRegex(@"Dpwa(\.\w+)+")]
     private static partial Regex TypeName();
 }

@@ -22,7 +22,7 @@ public sealed class WorkerCheckpointTests : IDisposable
         {
             for (int i = 0; i < 5; i++)
                 Step(worker, x);
-            Assert.Equal((5, 5), (worker.Clock, worker.Worker.ExportState().Step));
+            Assert.Equal((5, 5), (worker.Clock, worker.Worker.Checkpoints.Capture().Value.Step));
             DpwaCheckpoint.Save(_scratch.Path, worker, x, new Dictionary<string, string> { ["epoch"] = "2" });
         }
 
@@ -32,7 +32,7 @@ public sealed class WorkerCheckpointTests : IDisposable
         Assert.Equal(x, back);
         Assert.Equal(5, next.Clock);
         Step(next, back);
-        Assert.Equal((6, 6), (next.Clock, next.Worker.ExportState().Step));
+        Assert.Equal((6, 6), (next.Clock, next.Worker.Checkpoints.Capture().Value.Step));
     }
 
     [Theory]
@@ -41,12 +41,12 @@ public sealed class WorkerCheckpointTests : IDisposable
     public async Task Numbers_of_a_state_are_kept_exactly(double clock, long step)
     {
         await using var worker = new DpwaConnection("w1", Alone);
-        CheckpointState state = worker.Worker.ExportState() with { Clock = clock, Step = step };
-        worker.Worker.ImportState(state);
+        CheckpointState state = worker.Worker.Checkpoints.Capture().Value with { Clock = clock, Step = step };
+        worker.Worker.Checkpoints.Import(state);
         DpwaCheckpoint.Save(_scratch.Path, worker, new float[1]);
         await using var next = new DpwaConnection("w1", Alone);
         DpwaCheckpoint.Load(_scratch.Path, next, new float[1]);
-        Assert.Equal(state, next.Worker.ExportState());
+        Assert.Equal(state, next.Worker.Checkpoints.Capture().Value);
     }
 
     [Fact]

@@ -84,7 +84,7 @@ internal sealed class SparseFleet : Fleet<SparseFleet.Worker>
             fleet.EnsureConnected(this);
             for (int step = 0; step < steps; step++)
             {
-                await UntilAsync(() => Dpwa.Worker.TrySend(1, TimeSpan.Zero));
+                await UntilAsync(() => Dpwa.Worker.BeginStep(1, TimeSpan.Zero));
                 await fleet.Cluster.Events.Until(fleet.Cluster.Now + SlowStep);
                 Learn();
                 Dpwa.UpdateWait(1);

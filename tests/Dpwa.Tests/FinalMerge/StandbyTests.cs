@@ -87,7 +87,7 @@ public sealed class StandbyTests : IDisposable
     {
         Train();
         _fleet[0].Weights[0]++;
-        Array.ForEach(_fleet.Workers, worker => worker.Dpwa.Worker.Ended?.KeepFinalModel());
+        Array.ForEach(_fleet.Workers, worker => worker.Dpwa.Worker.KeepFinalModel());
         AssertRescued();
 
         Save(_fleet[0]);
@@ -155,7 +155,7 @@ public sealed class StandbyTests : IDisposable
         CodesAfter(seconds: 30);
         Worker saver = Assert.Single(_fleet.Workers, worker => _codes[worker.Index] == Saving.Returns);
         Assert.True(saver.Result is { Saves: true, HasFinalModel: true });
-        saver.Dpwa.Worker.Ended?.ReleaseStandbys(trainsAgain: false);
+        saver.Dpwa.Worker.ReleaseStandbys(trainsAgain: false);
         Assert.Equal([Saving.Returns, 0, 0], CodesAfter(seconds: 5).Order());
     }
 

@@ -51,7 +51,7 @@ public sealed class RunEntryTests
     {
         using RelayedFleet fleet = Begun(isLive: false, workers: 3);
         PollingWorker first = fleet.Start(0, options => options with { Bootstrap = BootstrapSource.None });
-        first.Dpwa.Worker.Entry.Experiment.Set([new Fingerprint(FingerprintKind.LearningRate, "rate", [0.2f])]);
+        first.Dpwa.Worker.Program.SetFingerprints([new Fingerprint(FingerprintKind.LearningRate, "rate", [0.2f])]);
         fleet.RunUntil(() => first.StepsTaken > 3);
         first.IsPaused = true;
         fleet.Cluster.Run(RelayedFleet.Interval);
@@ -137,7 +137,7 @@ public sealed class RunEntryTests
         PollingWorker next = Enter(fleet);
 
         MembershipSnapshot record = next.Dpwa.Worker.Parts.Heartbeats.View;
-        Assert.Equal(("log", "best"), (next.Dpwa.Worker.Entry.Take(ProgramPart.History), record.MainState?.Text));
+        Assert.Equal(("log", "best"), (next.Dpwa.Worker.Program.Take(ProgramPart.History), record.MainState?.Text));
         Assert.Empty(fleet.Logs.Of(nameof(LogMessages.ContinuesOtherExperiment)));
     }
 
@@ -199,9 +199,9 @@ public sealed class RunEntryTests
     {
         var fleet = new RelayedFleet(workers);
         PollingWorker first = Enter(fleet, rank: 1);
-        first.Dpwa.Worker.Entry.Publish(ProgramPart.History, "log");
+        first.Dpwa.Worker.Program.Publish(ProgramPart.History, "log");
         fleet.RunUntil(() => fleet.Saved.ContainedSteps > 300);
-        first.Dpwa.Worker.PublishMainState(new(Progress: 0.25, Revision: 0, "best"));
+        first.Dpwa.Worker.Program.PublishMainState(0.25, "best");
         fleet.Cluster.Run(PollingWorker.StepTime);
         if (isLive)
             return fleet;
@@ -214,8 +214,8 @@ public sealed class RunEntryTests
     private static PollingWorker Enter(RelayedFleet fleet, int rank = 0, uint label = 1, float rate = 0.1f)
     {
         PollingWorker worker = fleet.Start(rank);
-        worker.Dpwa.Worker.Entry.Experiment.Set([new(FingerprintKind.LearningRate, "rate", [rate])]);
-        worker.Dpwa.Worker.DescribeData(own => own with { Content = new(Parts: 1, label) });
+        worker.Dpwa.Worker.Program.SetFingerprints([new(FingerprintKind.LearningRate, "rate", [rate])]);
+        worker.Dpwa.Worker.Program.Data = new() { Content = new(Parts: 1, label) };
         fleet.RunUntil(() => worker.StepsTaken > 0 || worker.HasEnded);
         return worker;
     }

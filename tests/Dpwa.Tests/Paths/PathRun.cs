@@ -104,13 +104,13 @@ internal sealed class PathRun(PathSetup setup, Questions data, int seed)
 
     private async ValueTask StepAsync(DpwaConnection dpwa, Classifier model)
     {
-        DrawnBatch batch = dpwa.Worker.Loop.Batches.Draw(Batch);
+        DrawnBatch batch = dpwa.Worker.Batches.Draw(Batch);
         dpwa.UpdateSend(1);
         await PauseAsync(setup.StepSeconds);
         IEnumerable<int> positions = batch.Samples.SelectMany(range => Enumerable.Range((int)range.First, range.Count));
         model.Step(positions.Select(position => data.Training[position % data.Training.Length]), Rate * (1 - dpwa.Progress!.Value));
-        dpwa.Worker.Loop.Batches.Consume();
-        while (dpwa.Worker.Wait(1, TimeSpan.Zero) is null)
+        dpwa.Worker.Batches.Consume();
+        while (dpwa.Worker.EndStep(1, TimeSpan.Zero) is null)
             await PauseAsync(0.001);
     }
 

@@ -55,7 +55,7 @@ public sealed class DatasetSizeTests
             training.Connect(training[0]);
             long before = GC.GetAllocatedBytesForCurrentThread();
             training[0].Dpwa.Worker.BeginPlan(PlanRequest.Of(DataKind.Divided, samples, 256, epochs: 2, steps: null, seed: 0));
-            long[] batch = EpochOrder.IndicesOf<long>(training[0].Dpwa.Worker.Loop.Batches.Draw(256), samples);
+            long[] batch = training[0].Dpwa.Worker.Batches.Draw(256).IndicesIn<long>(samples);
             return (batch, GC.GetAllocatedBytesForCurrentThread() - before);
         }
     }

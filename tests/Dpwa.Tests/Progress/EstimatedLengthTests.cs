@@ -41,8 +41,8 @@ public sealed class EstimatedLengthTests
             dpwa.Worker.BeginPlan(request);
             while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
             {
-                epochs[dpwa.Rank] = dpwa.Worker.Loop.Batches.Draw(1).ShardLength;
-                dpwa.Worker.Loop.Batches.Consume();
+                epochs[dpwa.Rank] = dpwa.Worker.Batches.Draw(1).ShardLength;
+                dpwa.Worker.Batches.Consume();
                 yield return 0;
             }
         }
@@ -58,7 +58,7 @@ public sealed class EstimatedLengthTests
 
         training[0].Dpwa.Worker.BeginPlan(Packed(201, 103));
 
-        Assert.Equal(Packed(200, 103).Terms, training[0].Dpwa.Worker.Loop.Batches.Draw(1).Plan.Terms);
+        Assert.Equal(Packed(200, 103).Terms, training[0].Dpwa.Worker.Batches.Draw(1).Plan.Terms);
     }
 
     private static PlanRequest Packed(int batches, int steps, int items = 1600) =>

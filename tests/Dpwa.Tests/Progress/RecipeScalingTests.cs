@@ -423,11 +423,11 @@ public sealed class RecipeScalingTests
             dpwa.Worker.BeginPlan(plan with { WorkersPerStep = Split, HasReward = HasReward, OwnDataSize = OwnDataSize });
             while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
             {
-                dpwa.Worker.Loop.Batches.Draw(1);
-                dpwa.Worker.Loop.Batches.Consume();
+                dpwa.Worker.Batches.Draw(1);
+                dpwa.Worker.Batches.Consume();
                 BeforeScale?.Invoke(dpwa);
                 double progress = dpwa.Progress!.Value;
-                Readings.Add((progress, dpwa.Worker.Loop.Scale(Kind, Mode, Slope?.Invoke(progress))));
+                Readings.Add((progress, dpwa.Worker.Scale(Kind, Mode, Slope?.Invoke(progress))));
                 yield return progress;
             }
         }

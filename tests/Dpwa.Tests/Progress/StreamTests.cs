@@ -95,7 +95,7 @@ public sealed class StreamTests
             dpwa.Worker.BeginPlan(new(DataKind.Own, LengthUnit.Epochs, 1, Samples: 1500 * Batch, Batch));
             while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
             {
-                dpwa.Worker.Loop.Batches.CountChosen(Batch);
+                dpwa.Worker.Batches.CountChosen(Batch);
                 yield return 0;
             }
         }
@@ -139,13 +139,13 @@ public sealed class StreamTests
     {
         using var share = new StreamShare<int>((shard, shards) => Open(dpwa.Rank, shard, shards), () => Assert.Fail("A pass differs."));
         dpwa.Worker.BeginPlan(request);
-        dpwa.Worker.DescribeData(own => own with { Content = content ?? new(1, 1) });
+        dpwa.Worker.Program.Data = new() { Content = content ?? new(1, 1) };
         while (dpwa.Worker.Continues(Timeout.InfiniteTimeSpan)!.Value)
         {
             List<int>? items;
-            while ((items = share.TryRead(dpwa.Worker.Loop.Batches.DrawInOrder(Batch), out long length)) is null)
-                dpwa.Worker.Loop.Batches.ShardEnded(length);
-            dpwa.Worker.Loop.Batches.Consume();
+            while ((items = share.TryRead(dpwa.Worker.Batches.DrawInOrder(Batch), out long length)) is null)
+                dpwa.Worker.Batches.ShardEnded(length);
+            dpwa.Worker.Batches.Consume();
             Assert.Equal(Batch, items.Count);
             items.ForEach(item => _reads[item]++);
             yield return 0;

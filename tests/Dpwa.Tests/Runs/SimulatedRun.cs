@@ -199,7 +199,7 @@ internal sealed class SimulatedRun : IDisposable
         }
 
         if (Scenario.HasFaults && _random.Next(50) == 0)
-            _checkpoints[worker.Rank] = ([.. worker.Weights], worker.Dpwa.Worker.ExportState());
+            _checkpoints[worker.Rank] = ([.. worker.Weights], worker.Dpwa.Worker.Checkpoints.Capture().Value);
     }
 
     public void Finished()

@@ -92,7 +92,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         if (checkpoint is var (weights, state))
         {
             Weights = [.. weights];
-            Dpwa.Worker.ImportState(state);
+            Dpwa.Worker.Checkpoints.Import(state);
         }
 
         Inside.RecordOf(Dpwa).Changed += () => run.Reached(this, Inside.RecordOf(Dpwa).View.Self);
@@ -167,20 +167,20 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         if (request is not null)
             Dpwa.Worker.BeginPlan(request);
         while (await GoesOnAsync(TimeSpan.Zero)
-            && (request is null ? !Dpwa.Worker.TrySend(1, TimeSpan.Zero) : Dpwa.Worker.Continues(TimeSpan.Zero) is null))
+            && (request is null ? !Dpwa.Worker.BeginStep(1, TimeSpan.Zero) : Dpwa.Worker.Continues(TimeSpan.Zero) is null))
             await GoesOnAsync(SimulatedRun.StepTime / 4);
 
         Queue<DrawnBatch> prefetched = [];
         while (IsRunning && !IsLeaving && (request is null ? Dpwa.Clock < run.Scenario.Steps : Dpwa.Worker.Continues(TimeSpan.Zero)!.Value))
         {
             while (request is not null && prefetched.Count <= request.Prefetch)
-                prefetched.Enqueue(Dpwa.Worker.Loop.Batches.Draw(batch));
+                prefetched.Enqueue(Dpwa.Worker.Batches.Draw(batch));
             (double position, float depth) = (Dpwa.Progress ?? 0, Weights[Depth]);
             Dpwa.UpdateSend(1);
             if (!await GoesOnAsync(SimulatedRun.StepTime * slowdown))
                 return;
             Train(prefetched.TryDequeue(out DrawnBatch? next) ? next : null);
-            while (Dpwa.Worker.Wait(1, TimeSpan.Zero) is null)
+            while (Dpwa.Worker.EndStep(1, TimeSpan.Zero) is null)
             {
                 if (!await GoesOnAsync(SimulatedRun.StepTime / 20))
                     return;

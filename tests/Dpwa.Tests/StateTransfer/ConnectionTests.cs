@@ -94,7 +94,7 @@ public class ConnectionTests
         using VirtualMesh mesh = Trained([1, 2, 3], steps: 110, Quiet);
         var set = new Set([7, 7, 7]);
         DpwaConnection resumed = mesh.Connect(1, set);
-        resumed.Worker.ImportState(new CheckpointState(Clock: clock, Step: 5));
+        resumed.Worker.Checkpoints.Import(new CheckpointState(Clock: clock, Step: 5));
         resumed.UpdateSend(1);
         Assert.Equal(isOutdated ? [1f, 2f, 3f] : [7f, 7f, 7f], set.Values);
         Assert.Equal(isOutdated ? 111 : clock + 1, resumed.Clock);
@@ -129,7 +129,7 @@ public class ConnectionTests
         {
             DpwaConnection back = mesh.Connect(worker, new Set(new float[Large]));
             back.RemovePeer($"w{4 - worker}");
-            back.Worker.ImportState(new CheckpointState(Clock: 5, Step: 5));
+            back.Worker.Checkpoints.Import(new CheckpointState(Clock: 5, Step: 5));
             BootstrapResult result = back.Bootstrap();
             Assert.EndsWith("is not newer", result.Reason, StringComparison.Ordinal);
             Assert.InRange(result.Waited, TimeSpan.Zero, TimeSpan.FromMilliseconds(10));

@@ -197,14 +197,14 @@ public class ModelReplacementTests
         {
             mesh.Step(models);
             if (step == stepsOfCheckpoint)
-                checkpoint = mesh.Workers[3].Worker.ExportState();
+                checkpoint = mesh.Workers[3].Worker.Checkpoints.Capture().Value;
         }
 
         mesh.Workers[3].Dispose();
         models[3] = [0];
         mesh.Connect(3, isRestarted: true);
         if (checkpoint is not null)
-            mesh.Workers[3].Worker.ImportState(checkpoint);
+            mesh.Workers[3].Worker.Checkpoints.Import(checkpoint);
         for (int step = 0; step < 60; step++)
             mesh.Step(models);
 

@@ -91,13 +91,13 @@ internal sealed class PollingWorker : IParameterSet
 
     private async Task StepAsync()
     {
-        Dpwa.Worker.Loop.Batches.Draw(1);
-        Dpwa.Worker.Loop.Batches.Consume();
+        Dpwa.Worker.Batches.Draw(1);
+        Dpwa.Worker.Batches.Consume();
         Dpwa.UpdateSend(Loss);
         FirstWeights ??= [.. Weights];
         Train(Weights);
         StepsTaken++;
-        while (await PauseAsync(StepTime) && Dpwa.Worker.Wait(Loss, TimeSpan.Zero) is null)
+        while (await PauseAsync(StepTime) && Dpwa.Worker.EndStep(Loss, TimeSpan.Zero) is null)
         {
         }
     }

@@ -152,7 +152,7 @@ public sealed class ExperimentTests
         foreach (ScenarioWorker worker in training.Workers.Reverse())
         {
             training.Connect(worker);
-            worker.Dpwa.Worker.Entry.Experiment.Set([Fingerprint.OfSetting("lora_alpha", worker.Index)]);
+            worker.Dpwa.Worker.Program.SetFingerprints([Fingerprint.OfSetting("lora_alpha", worker.Index)]);
             worker.Dpwa.UpdateSend(1);
             training.Cluster.Run(TimeSpan.FromSeconds(5));
         }
@@ -347,7 +347,7 @@ public sealed class ExperimentTests
     private static PollingWorker Start(RelayedFleet fleet, int rank, float rate, int batch = 8)
     {
         PollingWorker worker = fleet.Start(rank);
-        worker.Dpwa.Worker.Entry.Experiment.Set(
+        worker.Dpwa.Worker.Program.SetFingerprints(
             [new Fingerprint(FingerprintKind.LearningRate, "rate", [rate]), new Fingerprint(FingerprintKind.Batch, "batch", [batch])]);
         return worker;
     }

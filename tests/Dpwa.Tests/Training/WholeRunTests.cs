@@ -21,7 +21,7 @@ public sealed class WholeRunTests
             training.StartLoop(worker, dpwa => dpwa.Batches(4000, 10, epochs: 1), _ =>
             {
                 largestLag = Math.Max(largestLag, worker.Index == 0 ? steps - worker.Dpwa.Metrics.LossSteps : 0);
-                worker.Dpwa.Worker.Loop.Batches.AddTokens(7);
+                worker.Dpwa.Worker.Batches.Count(drawnBatches: 0, tokens: 7);
                 steps++;
             });
         }
@@ -128,7 +128,7 @@ public sealed class WholeRunTests
         training.StartLoop(training[0], dpwa => Publishing(dpwa, "decayed"));
         training.StartLoop(
             training[1], dpwa => Publishing(dpwa, "initial"),
-            _ => copied ??= training[1].Dpwa.Worker.Entry.Take(ProgramPart.Schedules) ?? "", after: 500);
+            _ => copied ??= training[1].Dpwa.Worker.Program.Take(ProgramPart.Schedules) ?? "", after: 500);
         training.RunLoops();
 
         Assert.Equal("decayed", copied);
@@ -147,14 +147,14 @@ public sealed class WholeRunTests
         training.StartLoop(training[1], dpwa => Publishing(dpwa, "initial"), _ => training[1].Slowdown = training[1].Step == 20 ? 480 : 1);
         training.RunLoops();
 
-        Assert.Equal("decayed", training[1].Dpwa.Worker.Entry.Take(ProgramPart.Schedules));
+        Assert.Equal("decayed", training[1].Dpwa.Worker.Program.Take(ProgramPart.Schedules));
     }
 
     private static DpwaOptions With(string method) => DpwaOptions.Parse($"method: {method}\nworkers: [{{name: w1, host: w1, port: 1}}]");
 
     private static IEnumerable<long> Publishing(DpwaConnection dpwa, string state)
     {
-        dpwa.Worker.Entry.Publish(ProgramPart.Schedules, state);
+        dpwa.Worker.Program.Publish(ProgramPart.Schedules, state);
         return dpwa.Steps(500);
     }
 }

@@ -136,7 +136,7 @@ public sealed class ResumeTests : IDisposable
 
             using Tensor random = torch.random.get_rng_state();
             bits.Write(random.bytes);
-            CheckpointState worker = Worker.Connection.Worker.ExportState();
+            CheckpointState worker = Worker.Connection.Worker.Checkpoints.Capture().Value;
             bits.Write(BitConverter.GetBytes(worker.Clock));
             bits.Write(BitConverter.GetBytes(worker.Step));
             return bits.ToArray();

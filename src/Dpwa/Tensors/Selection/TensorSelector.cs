@@ -15,6 +15,8 @@ namespace Dpwa.Tensors.Selection;
 /// <param name="includesFrozen">true to exchange frozen parameters too.</param>
 internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
 {
+    public NameFilter Filter => filter;
+
     /// <summary>Selects tensors, in the order of the list. Memory that several tensors share is selected once.</summary>
     /// <exception cref="DpwaConfigurationException">A pattern matches nothing, or nothing is selected.</exception>
     /// <exception cref="ArgumentException">A selected tensor cannot be exchanged, or two of them overlap in part.</exception>
@@ -34,14 +36,13 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
         ModelTensor[] accepted = [.. candidates.Where(t => filter.Accepts(t.Name))];
         foreach (ModelTensor tensor in accepted)
             tensor.ThrowIfUnusable();
-        IReadOnlyList<ModelTensor> distinct = TiedTensors.WithoutRepeats(accepted);
-        SelectedTensor[] model = [.. distinct.Select(t => new SelectedTensor(t, t.Describe(RoleOf(t)!.Value)))];
+        IReadOnlyList<ModelTensor> exchanged = TiedTensors.WithoutRepeats(accepted);
 
-        ModelTensor[] trained = [.. model.Select(s => s.Tensor).Where(t => t.Kind == TensorKind.Parameter)];
-        HashSet<nint> addresses = [.. model.Select(s => s.Tensor.Address).Where(address => address != 0)];
-        return new()
+        ModelTensor[] trained = [.. exchanged.Where(t => t.Kind == TensorKind.Parameter)];
+        HashSet<nint> addresses = [.. exchanged.Select(t => t.Address).Where(address => address != 0)];
+        return new TensorSelection(this, [.. exchanged.Select(t => t.Describe(RoleOf(t)!.Value))])
         {
-            Model = model,
+            Exchanged = exchanged,
             Frozen = [.. frozen.Where(t => t.HasMean && filter.Accepts(t.Name) && !addresses.Contains(t.Address))],
             OwnBuffers = [.. ownBuffers.Where(t => filter.Accepts(t.Name))],
             TrainedAsCopies = TrainedAsCopies(trained, tensors),

@@ -105,14 +105,14 @@ internal sealed class CheckpointTarget : FuzzTarget
                 "a refusal does not name the file, or says that it may pass");
             ForPeople.Check(e.Message, longest: 4000);
             Require(model.HasContentOf(new ArrayModel(Layout)), "a file was refused and the model changed");
-            Require(worker.Worker.ExportState() is { Clock: 0, Step: 0 }, "a file was refused and the worker changed");
+            Require(worker.Worker.Checkpoints.Capture().Value is { Clock: 0, Step: 0 }, "a file was refused and the worker changed");
             return false;
         }
 
         // A worker that has loaded a checkpoint cannot be used for the next input.
         using DpwaConnection begun = worker;
         (_worker, _model) = (null, new(Layout));
-        CheckpointState state = worker.Worker.ExportState();
+        CheckpointState state = worker.Worker.Checkpoints.Capture().Value;
         Require(double.IsFinite(state.Clock) && state is { Clock: >= 0, Step: >= 0 }, "a state was loaded that is none");
 
         DpwaCheckpoint.Save(_path, worker, notes);
@@ -120,7 +120,7 @@ internal sealed class CheckpointTarget : FuzzTarget
         using var next = new DpwaConnection("w1", Options, again);
         IReadOnlyDictionary<string, string> notesAgain = DpwaCheckpoint.Load(_path, next);
         Require(again.HasContentOf(model), "a model is not loaded as it was saved");
-        Require(next.Worker.ExportState() == state, "a worker is not loaded as it was saved");
+        Require(next.Worker.Checkpoints.Capture().Value == state, "a worker is not loaded as it was saved");
         Require(notesAgain.Count == notes.Count && notes.All(n => notesAgain[n.Key] == n.Value), "notes are not loaded as they were saved");
         return true;
     }

@@ -64,7 +64,7 @@ public class FirstUpdatesTests
             await cluster.Events.Until(cluster.Random.NextDouble() * cluster.Random.Next(maxDelay) * StepTime);
             var model = new VirtualModel(ParameterLayout.Flat(weights));
             await using DpwaConnection dpwa = cluster.Connect(rank, model);
-            while (!dpwa.Worker.TrySend(1, TimeSpan.Zero))
+            while (!dpwa.Worker.BeginStep(1, TimeSpan.Zero))
                 await cluster.Events.Until(cluster.Now + StepTime / 4);
 
             int copies = 0;

@@ -188,7 +188,7 @@ public sealed class ModelStoreTests
         fleet.RunUntil(() => group[0].Dpwa.Progress > 0.3);
         Ledger missed = group[0].Dpwa.Worker.Parts.History.SharedLedger(new());
         missed.Received[1] -= 5;
-        group[0].Dpwa.Worker.Parts.History.Restore(group[0].Dpwa.Worker.ExportState(), missed);
+        group[0].Dpwa.Worker.Parts.History.Restore(group[0].Dpwa.Worker.Checkpoints.Capture().Value, missed);
         fleet.RunUntil(() => group[0].Dpwa.Progress > 0.4);
 
         Array.ForEach(group, worker => worker.Exit = (Breaks: true, IsPreempted: true));
@@ -213,13 +213,13 @@ public sealed class ModelStoreTests
         {
             PollingWorker[] group = [.. Enumerable.Range(0, workers).Select(fleet.Start)];
             if (checkpoint is not null)
-                group[0].Dpwa.Worker.ImportState(checkpoint);
+                group[0].Dpwa.Worker.Checkpoints.Import(checkpoint);
             fleet.RunUntil(() => group[0].StepsTaken > 0 && group[0].Dpwa.Progress > progress);
             Assert.Equal(mean, group[0].FirstWeights);
 
             Array.ForEach(group, worker => worker.Exit = (Breaks: true, IsPreempted: true));
             fleet.RunUntil(() => group[0].HasTrained);
-            checkpoint = hasCheckpoint ? group[0].Dpwa.Worker.ExportState() : null;
+            checkpoint = hasCheckpoint ? group[0].Dpwa.Worker.Checkpoints.Capture().Value : null;
             fleet.RunUntil(() => group.All(worker => worker.HasEnded) && group[0].Dpwa.Worker.TryLinger(TimeSpan.Zero));
             fleet.LoseAll();
 
@@ -287,13 +287,13 @@ public sealed class ModelStoreTests
         using var fleet = new RelayedFleet(workers: 2);
         PollingWorker first = fleet.StartAll()[0];
         fleet.RunUntil(() => first.Dpwa.Progress > savedAt);
-        (float[] weights, CheckpointState state) = ([.. first.Weights], first.Dpwa.Worker.ExportState());
+        (float[] weights, CheckpointState state) = ([.. first.Weights], first.Dpwa.Worker.Checkpoints.Capture().Value);
         fleet.RunUntil(() => first.Dpwa.Progress > 0.5);
         fleet.LoseAll();
 
         PollingWorker next = fleet.Start(0);
         weights.CopyTo(next.Weights);
-        next.Dpwa.Worker.ImportState(state);
+        next.Dpwa.Worker.Checkpoints.Import(state);
         fleet.RunUntil(() => next.StepsTaken > 0);
 
         Assert.Equal(usesRelay ? fleet.ReadFile().Weights : weights, next.FirstWeights);
@@ -349,7 +349,7 @@ public sealed class ModelStoreTests
         fleet.RunUntil(() => fleet.Saved.IsFinal);
 
         Array.Fill(saver.Weights, 7);
-        saver.Dpwa.Worker.Ended?.KeepFinalModel();
+        saver.Dpwa.Worker.KeepFinalModel();
         Array.Fill(saver.Weights, 8);
         fleet.RunUntil(() => saver.Dpwa.Worker.TryLinger(TimeSpan.Zero));
 

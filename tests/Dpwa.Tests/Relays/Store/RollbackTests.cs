@@ -79,13 +79,13 @@ public sealed class RollbackTests : IDisposable
         using var fleet = new RelayedFleet(workers: 2);
         PollingWorker first = fleet.Start(1);
         fleet.Cluster.Run(RelayedFleet.Interval);
-        CheckpointState state = first.Dpwa.Worker.ExportState();
+        CheckpointState state = first.Dpwa.Worker.Checkpoints.Capture().Value;
         fleet.Cluster.Run(4 * RelayedFleet.Interval);
         if (!hasLivePeer)
             fleet.LoseAll();
 
         PollingWorker next = fleet.Start(0);
-        next.Dpwa.Worker.ImportState(state);
+        next.Dpwa.Worker.Checkpoints.Import(state);
         fleet.RunUntil(() => next.StepsTaken > 0);
 
         Assert.Contains(Remedy, $"{Assert.Single(fleet.Logs.Of(nameof(LogMessages.ReplacesCheckpoint)))}");

@@ -135,12 +135,12 @@ public sealed class SuspensionTests : IDisposable
         using var other = new RelayedFleet(workers: 2, run: "other");
         PollingWorker pretrained = other.Start(0);
         other.RunUntil(() => pretrained.StepsTaken > 0);
-        CheckpointState state = pretrained.Dpwa.Worker.ExportState();
+        CheckpointState state = pretrained.Dpwa.Worker.Checkpoints.Capture().Value;
         using RelayedFleet fleet = NewFleet(Witness.KeptModel);
         Suspend(fleet, Witness.KeptModel);
 
         PollingWorker next = fleet.Start(0);
-        next.Dpwa.Worker.ImportState(state);
+        next.Dpwa.Worker.Checkpoints.Import(state);
         fleet.RunUntil(() => next.HasEnded);
 
         Assert.Contains(Remedy, next.Error);

@@ -75,7 +75,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
     public void Step()
     {
         Share();
-        _trainer.UpdateSend(loss: 1);
+        _trainer.BeginStep(loss: 1);
     }
 
     public async ValueTask DisposeAsync()
