@@ -8,14 +8,15 @@ namespace Dpwa.TorchSharp.Tests;
 /// </summary>
 public sealed class ConformanceTests
 {
-    public static TheoryData<string, string> Runs =>
-        new MatrixTheoryData<string, string>(["indexed", "stream", "shards"], ["a slow rank 0", "a fast rank 0", "a restart"]);
+    public static TheoryData<string, string, string> Runs => new MatrixTheoryData<string, string, string>(
+        ["indexed", "stream", "shards"], ["a slow rank 0", "a fast rank 0", "a restart"], ["sparse"]);
 
     [Theory]
     [MemberData(nameof(Runs))]
-    public void Two_workers_match_a_single_process(string data, string situation)
+    [InlineData("shards", "a fast rank 0", "ad-psgd")]
+    public void Two_workers_match_a_single_process(string data, string situation, string method)
     {
-        using var run = new JoinedRun(2) { Data = data };
+        using var run = new JoinedRun(2) { Data = data, Method = method };
         Start(run, situation);
 
         run.Run();
@@ -23,7 +24,10 @@ public sealed class ConformanceTests
         (Observations expected, Observations seen) = (run.Alone(), run.Seen);
         var reads = seen.Samples.CountBy(sample => sample).ToDictionary();
         Assert.All(expected.Samples.CountBy(sample => sample), sample => Assert.True(reads[sample.Key] >= sample.Value));
-        Assert.InRange(seen.Samples.Count, expected.Samples.Count, 1.1 * expected.Samples.Count);
+
+        // With sparse gossip, workers in one shard can keep starting the same chunks; see run.md. At 1.25, the slow one adds nothing.
+        double mostReads = (data, method) is ("shards", "sparse") ? 1.2 : 1.1;
+        Assert.InRange(seen.Samples.Count, expected.Samples.Count, mostReads * expected.Samples.Count);
         Assert.Equal(RatesByEpoch(expected), RatesByEpoch(seen));
         Assert.Equal(expected.Checkpoints, seen.Checkpoints);
         Assert.Equal(expected.Logs.Select(log => log.Step), seen.Logs.Select(log => log.Step));
