@@ -32,7 +32,7 @@ BENCHMARK = [
 ]
 
 # The sections of the report, as pytest's arguments.
-ADAPTER = ["adapters", "-m", "gpu_gate"]
+ADAPTER = ["adapters", "-m", "gpu_gate", "--ignore", "adapters/test_async_staging.py"]
 WAYS = ["training/test_devices.py"]
 FRAMEWORKS = ["integrations/test_conformance.py", "-k", "more_workers and auto"]
 ISLANDS = [

@@ -24,6 +24,7 @@ PROCESSES.set_forkserver_preload(
     [
         "tests.support.devices",
         "tests.support.training",
+        "pytest",
         "torch._dynamo",
         "dpwa.transformers",
         "dpwa.lightning",
