@@ -2,6 +2,7 @@ using System.Net;
 using System.Security.Cryptography;
 using BenchmarkDotNet.Attributes;
 using Dpwa.Methods.AdPsgd;
+using Dpwa.Tests.Support;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Benchmarks;

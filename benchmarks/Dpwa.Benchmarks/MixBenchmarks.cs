@@ -33,13 +33,13 @@ public class MixBenchmarks
     }
 
     [Benchmark]
-    public void Mix_float32() => ModelUpdate.Mix(_mine, _mine.Layout.Whole, _peer.Payload, Factor);
+    public void Mix_float32() => LiveKernels.Mix(_mine, _mine.Layout.Whole, _peer.Payload, Factor);
 
     [Benchmark]
-    public void Mix_float16() => ModelUpdate.Mix(_mine, _mine.Layout.Whole, _peer.Payload, Factor);
+    public void Mix_float16() => LiveKernels.Mix(_mine, _mine.Layout.Whole, _peer.Payload, Factor);
 
     [Benchmark]
-    public void Mix_bfloat16() => ModelUpdate.Mix(_mine, _mine.Layout.Whole, _peer.Payload, Factor);
+    public void Mix_bfloat16() => LiveKernels.Mix(_mine, _mine.Layout.Whole, _peer.Payload, Factor);
 
     private void Use(ElementType type) => (_mine, _peer) = (new(Elements, type), new(Elements, type));
 }

@@ -35,7 +35,7 @@ internal sealed class Model : IParameterSet
     public Snapshot ToSnapshot()
     {
         Snapshot snapshot = new SnapshotStore(Layout).TryWrite()!;
-        ModelUpdate.Publish(this, snapshot);
+        LiveKernels.Publish(this, snapshot);
         return snapshot;
     }
 

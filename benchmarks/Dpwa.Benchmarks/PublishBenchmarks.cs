@@ -28,5 +28,5 @@ public class PublishBenchmarks
     }
 
     [Benchmark]
-    public bool Publish() => ModelUpdate.Publish(_model, _snapshot);
+    public bool Publish() => LiveKernels.Publish(_model, _snapshot);
 }

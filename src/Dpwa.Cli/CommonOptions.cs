@@ -23,7 +23,7 @@ internal static class CommonOptions
     public static Option<bool> JsonOption(string description = "Print the result as JSON.") => Flag("--json", description);
 
     public static Option<string> Config(string description) =>
-        new("--config", "-c") { Description = description, HelpName = "FILE", DefaultValueFactory = _ => RunPlan.DefaultConfig };
+        new("--config", "-c") { Description = description, HelpName = "FILE", DefaultValueFactory = _ => LaunchPlan.DefaultConfig };
 
     /// <summary>
     /// The configuration of running workers. The default is that of the newest run that a launcher has started in this
@@ -34,7 +34,7 @@ internal static class CommonOptions
         Description = "Configuration file.",
         HelpName = "FILE",
         DefaultValueFactory = _ =>
-            RunDirectory.ConfigToShow(RunDirectory.DefaultPath) ?? PublishedConfig.Newest("") ?? RunPlan.DefaultConfig,
+            LogDirectory.ConfigToShow(LogDirectory.DefaultPath) ?? PublishedConfig.Newest("") ?? LaunchPlan.DefaultConfig,
     };
 
     public static Option<double> AnswerTimeout() =>
@@ -64,7 +64,7 @@ internal static class CommonOptions
     }
 
     public static Option<string> Logs() =>
-        Value("--logs", "DIR", "Log directory, which also identifies the run.", RunDirectory.DefaultPath);
+        Value("--logs", "DIR", "Log directory, which also identifies the run.", LogDirectory.DefaultPath);
 
     /// <summary>Returns the values of an option that can be repeated and whose values can be separated by commas.</summary>
     public static IReadOnlyList<string> GetList(this ParseResult arguments, Option<string[]> option) =>

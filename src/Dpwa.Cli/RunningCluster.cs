@@ -23,7 +23,7 @@ internal static class RunningCluster
     /// <exception cref="LaunchException">There is no run here, no worker is running, or the list of workers cannot be read.</exception>
     public static DpwaOptions Load(string path, bool mayBeEmpty = false)
     {
-        if (path == RunPlan.DefaultConfig && !File.Exists(path))
+        if (path == LaunchPlan.DefaultConfig && !File.Exists(path))
         {
             throw new LaunchException($"No run is active in {Environment.CurrentDirectory}, and there is no {path}. "
                 + "Change to the run's directory, pass --config, or create a configuration with 'dpwa init'.");

@@ -45,7 +45,7 @@ internal sealed unsafe class CallerSimulation(NativeSimulation* simulation)
     private VirtualTrainer CreateTrainer(SimulatedWorker worker)
     {
         Ask(TrainerTask.Create, worker);
-        ModelTensor[] tensors = NativeTensor.ReadAll(simulation->Tensors, simulation->Count);
+        ListedTensor[] tensors = NativeTensor.ReadAll(simulation->Tensors, simulation->Count);
         var memory = new CallerMemory(TensorSelection.Of(tensors, include: [], exclude: [], includesFrozen: true));
         memory.Use(simulation->Memory, simulation->Count);
         OptimizerKind optimizer = simulation->Optimizer;

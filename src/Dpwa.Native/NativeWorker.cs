@@ -34,14 +34,14 @@ internal sealed unsafe class NativeWorker : IDisposable
     /// <param name="options">The options.</param>
     /// <param name="tensors">All tensors of the model.</param>
     /// <param name="uses">Receives the use of each tensor.</param>
-    public static long Open(in NativeOptions options, ModelTensor[] tensors, Span<TensorUse> uses)
+    public static long Open(in NativeOptions options, ListedTensor[] tensors, Span<TensorUse> uses)
     {
         if (options.Staging is null || options.Staging->Copy is null || options.Staging->Tensors is null)
             throw new ArgumentException("The staging callback or its tensors are missing.");
         var selection =
             TensorSelection.Of(tensors, Texts.ReadLines(options.Include), Texts.ReadLines(options.Exclude), options.IncludeFrozen != 0);
-        var indices = new Dictionary<ModelTensor, int>(
-            tensors.Select(KeyValuePair.Create<ModelTensor, int>), ReferenceEqualityComparer.Instance);
+        var indices = new Dictionary<ListedTensor, int>(
+            tensors.Select(KeyValuePair.Create<ListedTensor, int>), ReferenceEqualityComparer.Instance);
         var memory = new CallerMemory(selection);
         CallerMethod? method = options.CustomMethod is null ? null : new(options.CustomMethod, instance: 0);
         Worker worker = CallerWorker.Start(options, method);
@@ -49,11 +49,11 @@ internal sealed unsafe class NativeWorker : IDisposable
         memory.Staging = options.Staging;
         selection.Warn(worker.Log);
         uses.Clear();
-        foreach (ModelTensor exchanged in selection.Exchanged)
+        foreach (ListedTensor exchanged in selection.Exchanged)
             uses[indices[exchanged]] = TensorUse.Exchanged;
-        foreach (ModelTensor frozen in selection.Frozen)
+        foreach (ListedTensor frozen in selection.Frozen)
             uses[indices[frozen]] = TensorUse.Frozen;
-        foreach (ModelTensor buffer in selection.OwnBuffers)
+        foreach (ListedTensor buffer in selection.OwnBuffers)
             uses[indices[buffer]] = TensorUse.OwnBuffer;
         long number = Interlocked.Increment(ref s_last);
         All[number] = new NativeWorker { Worker = worker, Method = method, Memory = memory, Selection = selection };

@@ -38,11 +38,11 @@ internal unsafe struct NativeTensor
     public int HasOptimizer;
 
     /// <exception cref="ArgumentException">There is no tensor, or a member is invalid.</exception>
-    public static ModelTensor[] ReadAll(NativeTensor* tensors, int count) => tensors is null || count < 1
+    public static ListedTensor[] ReadAll(NativeTensor* tensors, int count) => tensors is null || count < 1
         ? throw new ArgumentException("The model has no tensors.")
         : [.. Enumerable.Range(0, count).Select(index => tensors[index].Read(index))];
 
-    private readonly ModelTensor Read(int index)
+    private readonly ListedTensor Read(int index)
     {
         const int maxRank = 64;
         if (Name is null || Type is null || Rank is < 0 or > maxRank || ((Shape is null || Strides is null) && Rank > 0)

@@ -106,7 +106,7 @@ public abstract partial class DpwaTraining : IDisposable
         try
         {
             Adapter = new(Net, Optimizers, options.Tensors, options.Connect ?? Connect, options.MovingAverages);
-            RunLength length = RunLengthOf(_request);
+            PlanLength length = RunLengthOf(_request);
             _schedules = new(Adapter, [.. Optimizers], options.Schedule, length);
             bool followsRecipeExactly = WorldSize == 1 && options.DdpRanks is null;
             _averages = new([.. options.MovingAverages], Worker, stretch: followsRecipeExactly ? null : length.Stretch);
@@ -414,15 +414,15 @@ public abstract partial class DpwaTraining : IDisposable
         return new(_rendezvous.Worker, parameters);
     }
 
-    private RunLength RunLengthOf(PlanRequest request)
+    private PlanLength RunLengthOf(PlanRequest request)
     {
         bool isCommon = request.Data is DataKind.Divided or DataKind.Stream;
         double parts = isCommon ? request.WorkersPerStep ?? WorldSize : 1;
         double perEpoch = (double)request.Samples / request.Batch / parts;
         if (request.Unit == LengthUnit.Epochs)
-            return new RunLength(Steps: Math.Ceiling(request.Length * perEpoch), Epochs: request.Length, Stretch: parts, _accumulation);
+            return new PlanLength(Steps: Math.Ceiling(request.Length * perEpoch), Epochs: request.Length, Stretch: parts, _accumulation);
         double epochs = perEpoch > 0 ? request.Length / perEpoch : 0;
-        return new RunLength(Steps: request.Length, epochs, Stretch: 1, _accumulation);
+        return new PlanLength(Steps: request.Length, epochs, Stretch: 1, _accumulation);
     }
 
     /// <summary>Returns this training once it has started, for properties that have no value before.</summary>

@@ -76,10 +76,10 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         _optimizers = [.. (optimizers ?? []).Append(options.Optimizer).OfType<OptimizerHelper>().Select(one => new BoundOptimizer(one))];
         HashSet<nint> trained = TrainedHandles();
         (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. Tensors];
-        IEnumerable<ModelTensor> described = listed.Select(
+        IEnumerable<ListedTensor> described = listed.Select(
             t => ModuleTensors.Describe(t.Name, t.Tensor, t.Kind) with { HasOptimizer = trained.Contains(t.Tensor.Handle) });
         IEnumerable<Parameter> outsideModel = Trained.ExceptBy(listed.Select(t => t.Tensor.Handle), t => t.IsInvalid ? 0 : t.Handle);
-        ModelTensor[] all = [.. described, .. outsideModel.Select(DescribeForeign)];
+        ListedTensor[] all = [.. described, .. outsideModel.Select(DescribeForeign)];
         Selection = TensorSelection.Of(all, options.Include, options.Exclude, _includesFrozen);
 
         Dictionary<string, Tensor> byName = ByName(listed);
@@ -166,10 +166,10 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     }
 
     /// <summary>Describes a tensor that an optimizer trains outside the model. The selector needs only its size.</summary>
-    private static ModelTensor DescribeForeign(Parameter tensor)
+    private static ListedTensor DescribeForeign(Parameter tensor)
     {
         long elements = tensor.IsInvalid ? 0 : tensor.NumberOfElements;
-        return new ModelTensor(Name: "", TensorKind.Foreign, "float32", Shape: [elements], Strides: [1], Address: 0);
+        return new ListedTensor(Name: "", TensorKind.Foreign, "float32", Shape: [elements], Strides: [1], Address: 0);
     }
 
     private static Dictionary<string, Tensor> ByName(IEnumerable<(string Name, Tensor Tensor, TensorKind Kind)> tensors) =>
@@ -253,7 +253,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         for (int i = 0; i < _tensors.Length; i++)
         {
             (Tensor tensor, TensorInfo info, _) = _tensors[i];
-            if (present.Remove(info.Name, out ModelTensor? now) && now.Shape.SequenceEqual(info.Shape))
+            if (present.Remove(info.Name, out ListedTensor? now) && now.Shape.SequenceEqual(info.Shape))
             {
                 isBound &= ReferenceEquals(byName[info.Name], tensor);
                 _tensors[i] = _tensors[i] with { Tensor = byName[info.Name] };

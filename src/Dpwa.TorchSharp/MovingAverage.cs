@@ -92,7 +92,7 @@ public sealed class MovingAverage
 
     private TensorKind KindOf(string name, TensorKind kind)
     {
-        if (ModelTensor.IsStatisticName(name))
+        if (ListedTensor.IsStatisticName(name))
             return TensorKind.Statistic;
         if (kind == TensorKind.FrozenParameter && IncludesFrozen)
             return TensorKind.Parameter;

@@ -113,7 +113,7 @@ public static class TorchCheckpoint
         ArgumentNullException.ThrowIfNull(net);
         using var file = new CheckpointFile(path);
         (string Name, Tensor Tensor, TensorKind Kind)[] all = [.. ModuleTensors.Of(net).DistinctBy(one => one.Name)];
-        ModelTensor[] model = [.. all.Select(one => ModuleTensors.Describe(one.Name, one.Tensor, one.Kind))];
+        ListedTensor[] model = [.. all.Select(one => ModuleTensors.Describe(one.Name, one.Tensor, one.Kind))];
         WeightsFile.Load(file, model, index => TorchTensors.Named(all[index].Name, all[index].Tensor), movingAverage, strict);
         return file.Notes;
     }

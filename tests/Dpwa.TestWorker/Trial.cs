@@ -1,4 +1,5 @@
 using System.Globalization;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.TestWorker;
 

@@ -1,6 +1,7 @@
 using Dpwa.Hosting;
 using Dpwa.Membership;
 using Dpwa.Simulation.Machines;
+using Dpwa.Tests.Support;
 using Dpwa.TorchSharp.Loading;
 using TorchSharp;
 using TorchSharp.Modules;
@@ -47,6 +48,6 @@ public sealed class FingerprintTests
             nn.Sequential(frozen, head), optimizer, loader, 1, options: new() { Connect = set => cluster.Connect(0, set) });
         Assert.Equal(0, training.Epoch);
         WorkerParts worker = training.Adapter.Connection.Worker.Parts;
-        return (worker.Entry.Experiment.Published, worker.Sessions.Current.Data.Own.Content);
+        return (worker.Handover.Experiment.Published, worker.Sessions.Current.Data.Own.Content);
     }
 }

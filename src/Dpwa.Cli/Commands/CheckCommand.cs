@@ -145,7 +145,7 @@ internal sealed class CheckCommand : DpwaCommand
         if (view?.Running.Count() <= MaxWorkersInLinkTable && Links.Of(view) is { Count: > 0 } links)
             console.Write(Links.Table(links, [.. view.Running.Select(worker => worker.Endpoint.Name)]));
         if (reports.All(report => report.State is CheckState.NotRunning or CheckState.NoPort))
-            console.WriteLine($"No worker is running. Start them with 'dpwa run{RunPlan.ConfigOption(path)} PROGRAM'.");
+            console.WriteLine($"No worker is running. Start them with 'dpwa run{LaunchPlan.ConfigOption(path)} PROGRAM'.");
         foreach (WorkerReport report in reports)
         {
             foreach (string advice in report.Advice) Print(report, report.IsProblem, advice);

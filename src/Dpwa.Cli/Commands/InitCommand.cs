@@ -41,7 +41,7 @@ internal sealed class InitCommand : DpwaCommand
             throw new LaunchException($"{path} already exists. Choose another name, or pass --force to overwrite it.");
         TextFile.Write(path, text);
 
-        string config = RunPlan.ConfigOption(path);
+        string config = LaunchPlan.ConfigOption(path);
         string ports = workers == 1 ? $"port {port}" : $"ports {port}-{port + workers - 1}";
         Console.Out.WriteLine($"Created {path} with {Screen.Plural(workers, "worker")} on {host}, {ports}.");
         Screen.PrintNextSteps([$"Check the configuration:  dpwa check{config}", .. StepsToStart(config)]);

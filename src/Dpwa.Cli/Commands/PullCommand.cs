@@ -67,11 +67,11 @@ internal sealed class PullCommand : DpwaCommand
     /// <summary>Downloads the model to a file, with retries, and returns the exit code.</summary>
     private static async Task<int> PullAsync(RpcEndpoint self, JoinToken token, string path)
     {
-        ModelCopy? copy = null;
+        PassiveCopy? copy = null;
         for (int attempt = 1; attempt <= MaxAttempts; attempt++)
         {
-            (ModelReader reader, Manifest manifest) = await FindSourceAsync(self, token);
-            if (copy is null || copy.Manifest.Layout.Fingerprint != manifest.Layout.Fingerprint) copy = new ModelCopy(self, manifest);
+            (PullClient reader, Manifest manifest) = await FindSourceAsync(self, token);
+            if (copy is null || copy.Manifest.Layout.Fingerprint != manifest.Layout.Fingerprint) copy = new PassiveCopy(self, manifest);
 
             Failure failure = await DownloadAsync(reader, manifest, copy);
             if (failure.Exists)
@@ -95,9 +95,9 @@ internal sealed class PullCommand : DpwaCommand
 
     /// <summary>Returns the source with the most advanced model. Workers behind a relay are asked only if the relay has none.</summary>
     /// <exception cref="LaunchException">There is none.</exception>
-    private static async Task<(ModelReader, Manifest)> FindSourceAsync(RpcEndpoint self, JoinToken token)
+    private static async Task<(PullClient, Manifest)> FindSourceAsync(RpcEndpoint self, JoinToken token)
     {
-        (ModelReader, Manifest Manifest)? best = null;
+        (PullClient, Manifest Manifest)? best = null;
         string? why = null;
         foreach (WorkerAddress address in token.Addresses)
         {
@@ -118,7 +118,7 @@ internal sealed class PullCommand : DpwaCommand
             }
             catch (TransportException e)
             {
-                why ??= RunContacts.ExplainToTool(address, e.Failure);
+                why ??= RankContacts.ExplainToTool(address, e.Failure);
             }
         }
 
@@ -127,7 +127,7 @@ internal sealed class PullCommand : DpwaCommand
         // Asks a source for its manifest, and remembers it if it is the best so far. Returns whether it has a model.
         async Task<bool> ConsiderSourceAsync(string name, Func<ValueTask<IDuplex>> connect)
         {
-            var reader = new ModelReader(self, name, self.Options.Timeout, connect);
+            var reader = new PullClient(self, name, self.Options.Timeout, connect);
             Response<Manifest> response = await DescribeWhenLoadedAsync(reader);
             if (response.Failure.CloseReason != CloseReason.None)
                 throw new TransportException(response.Failure);
@@ -144,7 +144,7 @@ internal sealed class PullCommand : DpwaCommand
         manifest.IsWeightsOnly ? best is null : manifest.Offer.Supersedes(best?.Offer ?? default);
 
     /// <summary>Asks a source for its manifest, and waits for as long as a relay says that it is loading the model.</summary>
-    private static async Task<Response<Manifest>> DescribeWhenLoadedAsync(ModelReader reader)
+    private static async Task<Response<Manifest>> DescribeWhenLoadedAsync(PullClient reader)
     {
         Response<Manifest> response = await reader.DescribeAsync();
         if (response.Failure.CloseReason == CloseReason.Loading)
@@ -156,9 +156,9 @@ internal sealed class PullCommand : DpwaCommand
         return response;
     }
 
-    private static string NameOf(ModelReader reader) => reader.Source == Relay.Name ? "the relay" : reader.Source;
+    private static string NameOf(PullClient reader) => reader.Source == Relay.Name ? "the relay" : reader.Source;
 
-    private static Task<Failure> DownloadAsync(ModelReader reader, Manifest manifest, ModelCopy copy) => Screen.Create().Progress()
+    private static Task<Failure> DownloadAsync(PullClient reader, Manifest manifest, PassiveCopy copy) => Screen.Create().Progress()
         .Columns(new TaskDescriptionColumn(), new ProgressBarColumn(), new PercentageColumn(), new RemainingTimeColumn())
         .StartAsync(progress =>
         {

@@ -102,7 +102,7 @@ internal sealed class RelayCommand : DpwaCommand
         {
             // The runtime would take new memory for this model, and keep that of the closed runs until its next collection.
             GC.Collect();
-            ModelStore.Start(relay, kept.ModelOf(relay.Endpoint.Options.Run), saveInterval);
+            RelayStore.Start(relay, kept.ModelOf(relay.Endpoint.Options.Run), saveInterval);
             return ValueTask.CompletedTask;
         }
     }
@@ -167,7 +167,7 @@ internal sealed class RelayCommand : DpwaCommand
         foreach (HostedRun run in host.Runs)
         {
             areSaved &= run.TrySaveEnd();
-            if (run.Relay.ModelStore is not { } store) continue;
+            if (run.Relay.RelayStore is not { } store) continue;
 
             // The relay may be killed while it saves, and could print nothing then, so it warns beforehand.
             if (store.HasUnsaved)

@@ -17,7 +17,7 @@ using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
 
-/// <summary>The command <c>dpwa run</c>. It reads the options, joins a token's run, and starts a <see cref="RunSupervisor"/>.</summary>
+/// <summary>The command <c>dpwa run</c>. It reads the options, joins a token's run, and starts a <see cref="LaunchSupervisor"/>.</summary>
 /// <remarks>
 /// With <c>--detach</c>, the command only starts itself again with the hidden option <c>--background</c>. Otherwise, it
 /// first claims the log directory, and then obtains ranks if there is a token. It holds both until the workers have ended.
@@ -77,7 +77,7 @@ internal sealed class RunCommand : DpwaCommand
     private readonly Option<bool> _verbose = Flag("--verbose", "Also show debug messages, every progress bar and the whole summary.");
     private readonly Option<bool> _json = JsonOption("Print one JSON object per line.");
 
-    private RunArguments _typed = new(Options: [], Command: [], HasDashes: false);
+    private LaunchArguments _typed = new(Options: [], Command: [], HasDashes: false);
 
     public RunCommand()
         : base(
@@ -111,12 +111,12 @@ internal sealed class RunCommand : DpwaCommand
         });
     }
 
-    /// <summary>Takes the words after <c>dpwa run</c>, and returns the arguments for the parser; see <see cref="RunArguments"/>.</summary>
+    /// <summary>Takes the words after <c>dpwa run</c>, and returns the parser's arguments; see <see cref="LaunchArguments"/>.</summary>
     /// <exception cref="LaunchException">An option before the program is unknown.</exception>
     public string[] Prepare(string[] words)
     {
-        _typed = RunArguments.Split(words, [.. Options, new HelpOption()]);
-        return [Name, .. _typed.Options, RunArguments.Dashes, .. _typed.Command];
+        _typed = LaunchArguments.Split(words, [.. Options, new HelpOption()]);
+        return [Name, .. _typed.Options, LaunchArguments.Dashes, .. _typed.Command];
     }
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
@@ -124,21 +124,21 @@ internal sealed class RunCommand : DpwaCommand
         if (arguments.GetValue(_estimate)) return await EstimateAsync(arguments, ct);
         if (arguments.GetValue(_detach) && !arguments.GetValue(_background))
         {
-            string[] dashes = _typed.HasDashes ? [RunArguments.Dashes] : [];
+            string[] dashes = _typed.HasDashes ? [LaunchArguments.Dashes] : [];
             return await BackgroundRun.StartAsync([Name, _background.Name, .. _typed.Options, .. dashes, .. _typed.Command]);
         }
 
         var gpus = GpuList.Own();
         int? perMachine = _torchrun.CountWorkers(arguments, gpus);
         JoinRequest? joining = _joining.Request(arguments, arguments.GetValue(_method), perMachine);
-        RunRequest request = Request(arguments, gpus, perMachine, isJoining: joining is not null);
+        LaunchRequest request = Request(arguments, gpus, perMachine, isJoining: joining is not null);
         SupervisorOptions options = Supervision(arguments, request);
-        using var directory = RunDirectory.Claim(RunDirectory.OfTask(arguments.GetRequiredValue(_logs)), options.Grace, request.Names);
+        using var directory = LogDirectory.Claim(LogDirectory.OfTask(arguments.GetRequiredValue(_logs)), options.Grace, request.Names);
         using PublishedConfig? published =
             request.Launched is { } launched ? PublishedConfig.TryWrite(launched.RunFile, launched.Options) : null;
         Action<LaunchEvent> show = options.NewOutput();
         WarnOfUnknownVariables(request, show);
-        if (joining is null) return await new RunSupervisor(request, options, directory, joined: null, show).RunAsync(ct);
+        if (joining is null) return await new LaunchSupervisor(request, options, directory, joined: null, show).RunAsync(ct);
 
         joining = joining with { Command = request.Command, Logs = directory.Record.Logs! };
         if (joining.Invites) joining = JoinState.Resume(joining);
@@ -147,7 +147,7 @@ internal sealed class RunCommand : DpwaCommand
 
         Invitation? invitation = InvitationOf(joining, request);
         request = request with { Config = directory.TemporaryConfig, Names = joined.Names, ArePortsChecked = true };
-        var supervisor = new RunSupervisor(request, options, directory, joined, show) { Invitation = invitation };
+        var supervisor = new LaunchSupervisor(request, options, directory, joined, show) { Invitation = invitation };
         return await supervisor.RunAsync(ct);
     }
 
@@ -158,11 +158,11 @@ internal sealed class RunCommand : DpwaCommand
             throw new LaunchException($"--estimate runs one process on its own, so remove {conflict.Name}.");
 
         // As with a token, neither the options nor a scheduler choose the worker to start.
-        RunRequest request = Request(arguments, GpuList.Own(), null, isJoining: true);
+        LaunchRequest request = Request(arguments, GpuList.Own(), null, isJoining: true);
         return new TrialRun(request, arguments.GetValue(_workers), arguments.GetValue(_json)).RunAsync(ct);
     }
 
-    private static Invitation? InvitationOf(JoinRequest joining, RunRequest request)
+    private static Invitation? InvitationOf(JoinRequest joining, LaunchRequest request)
     {
         if (!joining.Invites) return null;
         return new Invitation(joining.Token, request.Command, request.GpusPerWorker, request.Overrides.Method, request.Overrides.LrFactor)
@@ -173,15 +173,15 @@ internal sealed class RunCommand : DpwaCommand
         };
     }
 
-    private static string? SettingsFileOf(RunRequest request)
+    private static string? SettingsFileOf(LaunchRequest request)
     {
         if (request.Config is not null) return request.Config;
-        return File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null;
+        return File.Exists(LaunchPlan.DefaultConfig) ? LaunchPlan.DefaultConfig : null;
     }
 
     /// <summary>Returns null if the run has ended, so that there is nothing to do.</summary>
     private static async Task<JoinedRun?> JoinAsync(
-        JoinRequest joining, RunRequest request, RunDirectory directory, Action<LaunchEvent> show)
+        JoinRequest joining, LaunchRequest request, LogDirectory directory, Action<LaunchEvent> show)
     {
         // Validate first, so that a typo does not use up a rank.
         WorkerCommand.Resolve(request.Command, request.PrefersExecutable);
@@ -209,7 +209,7 @@ internal sealed class RunCommand : DpwaCommand
         }
     }
 
-    private static void WarnOfUnknownVariables(RunRequest request, Action<LaunchEvent> show)
+    private static void WarnOfUnknownVariables(LaunchRequest request, Action<LaunchEvent> show)
     {
         // A scheduler starts this command once for each worker.
         if (request.Launched is { LocalRank: > 0 }) return;
@@ -228,9 +228,9 @@ internal sealed class RunCommand : DpwaCommand
             result.AddError("The token must come directly after --join.");
     }
 
-    private SupervisorOptions Supervision(ParseResult arguments, RunRequest request)
+    private SupervisorOptions Supervision(ParseResult arguments, LaunchRequest request)
     {
-        bool isUnderScheduler = request.Launched is not null || RunDirectory.SchedulerTask(Environment.GetEnvironmentVariable).Length > 0;
+        bool isUnderScheduler = request.Launched is not null || LogDirectory.SchedulerTask(Environment.GetEnvironmentVariable).Length > 0;
         TimeSpan grace = isUnderScheduler ? WorkerGroup.SchedulerGrace : WorkerGroup.DefaultGrace;
         if (arguments.GetValue(_grace) is { } seconds) grace = TimeSpan.FromSeconds(seconds);
         return new SupervisorOptions(
@@ -255,7 +255,7 @@ internal sealed class RunCommand : DpwaCommand
         }
     }
 
-    private RunRequest Request(ParseResult arguments, GpuList gpus, int? perMachine, bool isJoining)
+    private LaunchRequest Request(ParseResult arguments, GpuList gpus, int? perMachine, bool isJoining)
     {
         string? config = arguments.GetValue(_config);
         int? workers = null;
@@ -272,7 +272,7 @@ internal sealed class RunCommand : DpwaCommand
         }
 
         string[] command = arguments.GetValue(_torchrun.Module) ? [Interpreters.ModuleFlag, .. _typed.Command] : _typed.Command;
-        return new RunRequest(
+        return new LaunchRequest(
             command, config, launched, workers, names, Pin: !arguments.GetValue(_noPin), JsonLogs: arguments.GetValue(_json))
         {
             Gpus = gpus,

@@ -28,9 +28,9 @@ internal sealed class RunsCommand : DpwaCommand
         JoinToken token = TokenArgument.Read(arguments.GetValue(_token), "'dpwa runs'");
         (WorkerAddress relay, Schema.RunList list) = await AskAsync(token, ct);
         if (arguments.GetValue(_json))
-            Json.Print(RunTable.ToJson(list));
+            Json.Print(CatalogTable.ToJson(list));
         else
-            RunTable.Print(list, relay);
+            CatalogTable.Print(list, relay);
         return ExitCode.Ok;
     }
 
@@ -65,7 +65,7 @@ internal sealed class RunsCommand : DpwaCommand
     {
         if (failure.IsAway) return $"{failure.Text}. Check that 'dpwa relay' runs there.";
         bool isExplained = failure.CloseReason != CloseReason.None || failure.Kind == FailureKind.NotAuthenticated;
-        if (isExplained) return RunContacts.Explain(new RankReply(address, Answer: null, failure));
+        if (isExplained) return RankContacts.Explain(new RankReply(address, Answer: null, failure));
         return $"no relay answers at {address}. For a run without a relay, use 'dpwa status'.";
     }
 }

@@ -74,7 +74,7 @@ internal sealed class StatusCommand : DpwaCommand
         if (ClusterDecision.Of(view) is { Count: > 0 } decisions)
             console.Write(new Rows(Text.Empty, DecisionLines.Full(decisions), Text.Empty));
         if (view.Progress is { } progress)
-            console.Write(new Rows(progress.Line(Math.Min(BarLength, console.Profile.Width - RunProgress.TextWidth))));
+            console.Write(new Rows(progress.Line(Math.Min(BarLength, console.Profile.Width - ClusterProgress.TextWidth))));
         console.WriteLine(
             isStarting ? "The workers are starting or exiting: 'dpwa run' is active, but no worker is listening." : Summary(view));
         if (view.Running.Any()) console.MarkupLineInterpolated($"[dim]{Legend}[/]");
@@ -88,8 +88,8 @@ internal sealed class StatusCommand : DpwaCommand
         WorkerView[] own = [.. view.Workers.Where(worker => RunningCluster.IsHere(worker.Endpoint))];
         IReadOnlyList<WorkerView> expected = own.Length > 0 ? own : view.Workers;
         if (!expected.All(IsNotListening)) return false;
-        return RunDirectory.ActiveRun(RunDirectory.DefaultPath) is { IsElsewhere: false, IsStopping: false }
-            && RunDirectory.ConfigToShow(RunDirectory.DefaultPath) == config;
+        return LogDirectory.ActiveRun(LogDirectory.DefaultPath) is { IsElsewhere: false, IsStopping: false }
+            && LogDirectory.ConfigToShow(LogDirectory.DefaultPath) == config;
     }
 
     private static bool IsNotListening(WorkerView worker) => worker is { State: WatchState.Waiting, IsAbsent: true };

@@ -89,7 +89,7 @@ internal sealed class StopCommand : DpwaCommand
         string logs = arguments.GetRequiredValue(_logs);
         TimeSpan? grace = arguments.GetValue(_grace) is { } seconds ? TimeSpan.FromSeconds(seconds) : (TimeSpan?)null;
         Action<string>? say = arguments.GetValue(_json) ? null : Console.Out.WriteLine;
-        (StopOutcome outcome, int? processId) = await RunStopper.StopAsync(logs, grace, say);
+        (StopOutcome outcome, int? processId) = await LaunchStopper.StopAsync(logs, grace, say);
         if (arguments.GetValue(_json))
             Json.Print(new JsonObject { ["outcome"] = Json.Word(outcome), ["processId"] = processId, ["logs"] = logs });
         else

@@ -99,7 +99,7 @@ internal sealed class TokenCommand : DpwaCommand
 
     private static JoinToken? FindInActiveRun(string logs, HostAndPort[] addresses)
     {
-        if (RunDirectory.ConfigInUse(logs) is not { } config) return null;
+        if (LogDirectory.ConfigInUse(logs) is not { } config) return null;
         var options = DpwaOptions.Load(config);
         if (options is not { Discovery.Gossip: { } workers, ClusterKey.File: { } file }) return null;
         if (options.Workers.FirstOrDefault(RunningCluster.IsHere) is not { } own) return null;

@@ -24,14 +24,14 @@ internal sealed class DashboardServer : IAsyncDisposable
 
     private readonly WebApplication _app;
     private readonly DashboardOptions _options;
-    private readonly RunStore _store;
+    private readonly HistoryStore _store;
     private readonly LiveFeed _feed = new();
     private ClusterView? _latestView;
 
     private DashboardServer(DashboardOptions options)
     {
         _options = options;
-        _store = RunStore.Open(options.Data);
+        _store = HistoryStore.Open(options.Data);
         _app = WebServer.Create(options.EndPoint, MaxConnections);
         _app.Use(new RequestGuard(options).Check);
         _app.Use(ReportStorageErrors);
@@ -74,7 +74,7 @@ internal sealed class DashboardServer : IAsyncDisposable
     /// <summary>Shows and stores the state of the workers after each update.</summary>
     public async Task WatchAsync(IAsyncEnumerable<ClusterView> views, CancellationToken ct)
     {
-        var recorder = new RunRecorder(_store, _options.Title, _options.Workers);
+        var recorder = new HistoryRecorder(_store, _options.Title, _options.Workers);
         try
         {
             await foreach (ClusterView view in views.WithCancellation(ct))
@@ -97,7 +97,7 @@ internal sealed class DashboardServer : IAsyncDisposable
 
     private void Map(IEndpointRouteBuilder app, CancellationToken stopping)
     {
-        var runs = new RunReader(_options.Data);
+        var runs = new HistoryReader(_options.Data);
         Get("/api/cluster", _ => Results.Json(Cluster(runs), JsonTypes.Default.JsonObject));
         Get("/api/runs/{run:long}", request => History(runs, request));
         Get("/api/live", _ => TypedResults.ServerSentEvents(_feed.ListenAsync(stopping)));
@@ -115,7 +115,7 @@ internal sealed class DashboardServer : IAsyncDisposable
             app.MapGet(pattern, context => answer(context.Request).ExecuteAsync(context));
     }
 
-    private JsonObject Cluster(RunReader runs) => new()
+    private JsonObject Cluster(HistoryReader runs) => new()
     {
         ["title"] = _options.Title,
         ["workers"] = Json.Array(_options.Workers),
@@ -123,14 +123,14 @@ internal sealed class DashboardServer : IAsyncDisposable
         ["runs"] = Json.Of(runs.Runs(), JsonTypes.Default.Runs),
     };
 
-    private static IResult History(RunReader runs, HttpRequest request)
+    private static IResult History(HistoryReader runs, HttpRequest request)
     {
         long run = long.Parse((string)request.RouteValues["run"]!);
         int points = DefaultPoints;
         if ((string?)request.Query["points"] is { } asked && !int.TryParse(asked, out points))
             return Results.BadRequest();
-        RunHistory? history = runs.History(run, Math.Clamp(points, 1, RunStore.MaxPoints));
-        return history is null ? NotFound($"There is no run {run}.") : Results.Json(history, JsonTypes.Default.RunHistory);
+        RecordedRun? history = runs.History(run, Math.Clamp(points, 1, HistoryStore.MaxPoints));
+        return history is null ? NotFound($"There is no run {run}.") : Results.Json(history, JsonTypes.Default.RecordedRun);
     }
 
     private static IResult NotFound(string text) => Results.Text($"{text}\n", statusCode: StatusCodes.Status404NotFound);

@@ -7,7 +7,7 @@ namespace Dpwa.Cli.Estimate;
 /// <summary>The result of <c>dpwa run --estimate --json</c>. Unknown values are null.</summary>
 internal static class EstimateJson
 {
-    public static JsonObject Of(RunEstimate estimate)
+    public static JsonObject Of(TrialEstimate estimate)
     {
         TrialReport trial = estimate.Trial;
         return new JsonObject

@@ -5,7 +5,7 @@ using Dpwa.Hosting;
 namespace Dpwa.Cli.Estimate;
 
 /// <summary>Formats the result of <c>dpwa run --estimate</c> for 80 columns.</summary>
-internal sealed partial class EstimateText(RunEstimate estimate, Ansi ansi)
+internal sealed partial class EstimateText(TrialEstimate estimate, Ansi ansi)
 {
     private const int Width = 80;
     private const int LabelWidth = 16;

@@ -61,7 +61,7 @@ internal static class PayOff
         [.. Links.Select(link => link.Row), Short, ShortWithSlope, Accumulates, NearBestRate, RaisedRate, CautiousRate, Sgd];
 
     /// <summary>Returns the row for a link; null unless the method is sparse gossip, with which the table was measured.</summary>
-    public static PayOffRow? ForLink(RunEstimate estimate, LinkTraffic link) =>
+    public static PayOffRow? ForLink(TrialEstimate estimate, LinkTraffic link) =>
         estimate.IsSparse ? Links.First(row => link.TransferTime <= row.MaxTransferTime).Row : null;
 
     /// <summary>Returns the rows for a recipe, including all that may apply depending on its rate.</summary>

@@ -18,7 +18,7 @@ namespace Dpwa.Cli.Estimate;
 /// <param name="request">What to start.</param>
 /// <param name="workers">The planned number of workers; null for that of the configuration, or the default.</param>
 /// <param name="printsJson">Whether the result is printed as JSON.</param>
-internal sealed class TrialRun(RunRequest request, int? workers, bool printsJson)
+internal sealed class TrialRun(LaunchRequest request, int? workers, bool printsJson)
 {
     private const int DefaultWorkers = 4;
 
@@ -40,13 +40,13 @@ internal sealed class TrialRun(RunRequest request, int? workers, bool printsJson
         var folder = new StateStore(Directory.CreateTempSubdirectory("dpwa-trial-").FullName);
         try
         {
-            using var directory = RunDirectory.Claim(folder.PathOf("logs"), grace: TimeSpan.Zero);
+            using var directory = LogDirectory.Claim(folder.PathOf("logs"), grace: TimeSpan.Zero);
             WorkerSpec worker = await PlanAsync(directory, folder, ct);
             WorkerResult result = await RunWorkerAsync(worker, directory, folder);
             _footer?.Erase();
 
             var report = TrialReport.In(folder);
-            if (report is { StepSeconds: not null }) return PrintEstimate(new RunEstimate(report));
+            if (report is { StepSeconds: not null }) return PrintEstimate(new TrialEstimate(report));
             bool hasJoined = directory.Record.Reports?.HasMark(worker.Name, WorkerMark.Joined) is true;
             return PrintFailure(WhyNoEstimate(report, result.ExitCode, hasJoined));
         }
@@ -56,13 +56,13 @@ internal sealed class TrialRun(RunRequest request, int? workers, bool printsJson
         }
     }
 
-    private async Task<WorkerSpec> PlanAsync(RunDirectory directory, StateStore folder, CancellationToken ct)
+    private async Task<WorkerSpec> PlanAsync(LogDirectory directory, StateStore folder, CancellationToken ct)
     {
         // The last rank also fails a program's own test for rank 0, which usually guards its saves.
         DpwaOptions options = PlannedOptions();
         string config = directory.WriteConfig(options);
-        RunRequest last = request with { Config = config, Names = [options.Workers[^1].Name], ArePortsChecked = true };
-        WorkerSpec worker = (await RunPlan.MakeAsync(last, directory, ct)).Workers[0];
+        LaunchRequest last = request with { Config = config, Names = [options.Workers[^1].Name], ArePortsChecked = true };
+        WorkerSpec worker = (await LaunchPlan.MakeAsync(last, directory, ct)).Workers[0];
         worker.Environment[TrialMode.Variable] = folder.Folder;
 
         // Many scripts call wandb.init() themselves, in every process.
@@ -73,7 +73,7 @@ internal sealed class TrialRun(RunRequest request, int? workers, bool printsJson
     /// <summary>Returns the user's settings with the planned workers. Their addresses are never used.</summary>
     private DpwaOptions PlannedOptions()
     {
-        string? file = request.Config ?? (File.Exists(RunPlan.DefaultConfig) ? RunPlan.DefaultConfig : null);
+        string? file = request.Config ?? (File.Exists(LaunchPlan.DefaultConfig) ? LaunchPlan.DefaultConfig : null);
         DpwaOptions settings = file is null ? new() : ConfigurationReader.Load(file, workers: [], prefersFile: true);
         string[] names = [.. WorkerNames.AllWorkers(settings).Select(worker => worker.Name)];
         int count = workers ?? (names.Length > 1 ? names.Length : DefaultWorkers);
@@ -86,7 +86,7 @@ internal sealed class TrialRun(RunRequest request, int? workers, bool printsJson
         return settings with { Workers = all, Discovery = null, Tls = null, ClusterKey = null };
     }
 
-    private async Task<WorkerResult> RunWorkerAsync(WorkerSpec worker, RunDirectory directory, StateStore folder)
+    private async Task<WorkerResult> RunWorkerAsync(WorkerSpec worker, LogDirectory directory, StateStore folder)
     {
         using var group = new WorkerGroup([worker], Show)
         {
@@ -126,7 +126,7 @@ internal sealed class TrialRun(RunRequest request, int? workers, bool printsJson
     private void ShowStatus(string lastLine) =>
         _footer?.Draw(["Measuring a few steps of the program…", Ansi.OnOutput.Colour(lastLine, Ansi.Dim)]);
 
-    private int PrintEstimate(RunEstimate estimate)
+    private int PrintEstimate(TrialEstimate estimate)
     {
         if (printsJson) Json.Print(EstimateJson.Of(estimate));
         else Console.Out.WriteLine(new EstimateText(estimate, Ansi.OnOutput));

@@ -6,7 +6,7 @@ namespace Dpwa.Cli.Estimate;
 internal static class Verdict
 {
     /// <summary>Returns one or two sentences, which name the worst obstacle, and promise a gain only if there is none.</summary>
-    public static string Of(RunEstimate estimate)
+    public static string Of(TrialEstimate estimate)
     {
         TrialReport trial = estimate.Trial;
         PayOffRow[] recipe = [.. PayOff.ForRecipe(trial)];

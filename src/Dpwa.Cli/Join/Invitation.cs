@@ -23,7 +23,7 @@ internal sealed record Invitation(
     /// <summary>The options in this machine's environment. The command omits them, because each shell has its own syntax.</summary>
     public IReadOnlyList<(string Name, string Value)> Variables { get; init; } = [];
 
-    /// <inheritdoc cref="Run.RunRequest.PrefersExecutable"/>
+    /// <inheritdoc cref="Run.LaunchRequest.PrefersExecutable"/>
     public bool PrefersExecutable { get; init; }
 
     public string Text

@@ -23,7 +23,7 @@ namespace Dpwa.Cli.Output;
 [JsonSerializable(typeof(IReadOnlyList<Finding>), TypeInfoPropertyName = "Findings")]
 [JsonSerializable(typeof(IReadOnlyList<StoredRun>), TypeInfoPropertyName = "Runs")]
 [JsonSerializable(typeof(JsonObject))]
-[JsonSerializable(typeof(RunHistory))]
+[JsonSerializable(typeof(RecordedRun))]
 [JsonSerializable(typeof(LaunchRecord))]
 [JsonSerializable(typeof(string[]))]
 [JsonSerializable(typeof(WorkerDecisions))]

@@ -55,10 +55,10 @@ internal sealed class RelayMetrics : IDisposable
         Gauge size = OfRun("size_bytes", "Size of all files of the run.");
         Gauge age = OfRun("save_age_seconds", "Time since the model was saved.");
         Counter failed = factory.CreateCounter("dpwa_relay_run_failed_saves_total", "Failed saves of the model.", RunLabel);
-        var failedSaves = _host.Runs.ToDictionary(run => run.Name, run => run.Relay.ModelStore?.FailedSaves ?? 0);
-        foreach (Schema.RunListing run in RunLister.List(_host).Runs)
+        var failedSaves = _host.Runs.ToDictionary(run => run.Name, run => run.Relay.RelayStore?.FailedSaves ?? 0);
+        foreach (Schema.RunListing run in RelayCatalog.List(_host).Runs)
         {
-            state.WithLabels(run.Name, RunTable.NameOf(run.State)).Set(1);
+            state.WithLabels(run.Name, CatalogTable.NameOf(run.State)).Set(1);
             workers.WithLabels(run.Name).Set(run.Workers);
             size.WithLabels(run.Name).Set(run.Bytes);
             failed.WithLabels(run.Name).IncTo(failedSaves.GetValueOrDefault(run.Name));

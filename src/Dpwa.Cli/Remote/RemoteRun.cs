@@ -52,7 +52,7 @@ internal sealed class RemoteRun(Operator me, IReadOnlyList<WorkerAddress> addres
 
         run.Dispose();
         RosterSource first = run._sources[0];
-        throw new LaunchException($"Cannot reach {run.Name}: {RunContacts.ExplainToTool(first.Address, first.Failure)}");
+        throw new LaunchException($"Cannot reach {run.Name}: {RankContacts.ExplainToTool(first.Address, first.Failure)}");
     }
 
     /// <summary>Sends a request to all addresses, and updates <see cref="Machines"/>.</summary>

@@ -20,7 +20,7 @@ internal static class LaunchMessages
     /// <summary>Returns the lines for an event; none for the workers' output and for progress.</summary>
     public static IEnumerable<MessageLine> Of(LaunchEvent what) => what switch
     {
-        RunPlanned planned => planned.Plan.Notes,
+        LaunchPlanned planned => planned.Plan.Notes,
         Notice notice => Lines(notice.Level, notice.Text),
         WorkerStarted started => [Of(started)],
         WorkerExited exited => [Of(exited)],

@@ -13,7 +13,7 @@ internal static class ProgressWatch
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
     /// <summary>Reports the progress until <paramref name="ct"/> is cancelled. It is only a convenience, so it never fails.</summary>
-    public static async Task RunAsync(RunPlan plan, Action<RunProgressed> report, CancellationToken ct)
+    public static async Task RunAsync(LaunchPlan plan, Action<ProgressChanged> report, CancellationToken ct)
     {
         try
         {
@@ -21,8 +21,8 @@ internal static class ProgressWatch
             Queue<(long At, long Samples)> counts = [];
             await foreach (ClusterView view in watch.WatchAsync(Interval, ct))
             {
-                RunProgress? progress = view.Progress is { } now ? now with { SamplesPerSecond = Rate(counts, now.Samples) } : null;
-                report(new RunProgressed(progress) { HasStepped = view.Running.Any(worker => worker.Status?.Step > 0) });
+                ClusterProgress? progress = view.Progress is { } now ? now with { SamplesPerSecond = Rate(counts, now.Samples) } : null;
+                report(new ProgressChanged(progress) { HasStepped = view.Running.Any(worker => worker.Status?.Step > 0) });
             }
         }
         catch (Exception e) when (e is OperationCanceledException or DpwaException or LaunchException)
@@ -32,7 +32,7 @@ internal static class ProgressWatch
     }
 
     /// <summary>Returns true if a worker of another launcher answers, so that this launch only adds or replaces workers.</summary>
-    public static async Task<bool> HasStartedAsync(RunPlan plan, CancellationToken ct)
+    public static async Task<bool> HasStartedAsync(LaunchPlan plan, CancellationToken ct)
     {
         try
         {
@@ -45,7 +45,7 @@ internal static class ProgressWatch
         }
     }
 
-    private static ClusterWatch Watch(RunPlan plan, bool isOwn)
+    private static ClusterWatch Watch(LaunchPlan plan, bool isOwn)
     {
         DpwaOptions options = RunningCluster.Load(plan.Config, mayBeEmpty: true);
         WorkerAddress[] asked = [.. options.Workers.Where(worker => plan.Workers.Any(own => own.Name == worker.Name) == isOwn)];

@@ -15,7 +15,7 @@ internal sealed class WorkerClaims : IDisposable
     private readonly Dictionary<string, Socket> _sockets = new(StringComparer.Ordinal);
 
     /// <exception cref="LaunchException">Another run has reserved one of the workers.</exception>
-    public WorkerClaims(RunPlan plan)
+    public WorkerClaims(LaunchPlan plan)
     {
         if (!OperatingSystem.IsLinux()) return;
         foreach (WorkerSpec worker in plan.Workers)

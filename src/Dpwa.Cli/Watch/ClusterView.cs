@@ -48,7 +48,7 @@ internal sealed record ClusterView(DateTimeOffset At, IReadOnlyList<WorkerView> 
     }
 
     /// <summary>The progress of the run through its plan; null if no running worker has one.</summary>
-    public RunProgress? Progress => RunProgress.Of(Running.Select(worker => worker.Status!));
+    public ClusterProgress? Progress => ClusterProgress.Of(Running.Select(worker => worker.Status!));
 
     // Totals of the running workers; null if unknown for all.
     public double? StepsPerSecond => Sum(worker => worker.StepsPerSecond);

@@ -107,7 +107,8 @@ internal sealed class TopScreen : IDisposable
         // Decisions get a quarter of the screen at most. The important ones come first.
         IRenderable[] decisions = [.. DecisionLines.Short(ClusterDecision.Of(view), width).Take(height / 4)];
         if (decisions.Length > 0) decisions = [Text.Empty, .. decisions];
-        IRenderable[] progress = view.Progress is { } plan && width >= NarrowestFigures ? [plan.Line(width - RunProgress.TextWidth)] : [];
+        IRenderable[] progress =
+            view.Progress is { } plan && width >= NarrowestFigures ? [plan.Line(width - ClusterProgress.TextWidth)] : [];
 
         int freeLines = height - HeadLines - progress.Length - TableHead - decisions.Length - 2;
         int[] rows = ChooseWorkers(view, freeLines - MinEvents);

@@ -60,7 +60,7 @@ internal sealed class WatchTarget
     {
         if (AsksForToken(given)) return true;
         if (HasConfig(given) || string.IsNullOrWhiteSpace(Environment.GetEnvironmentVariable(TokenArgument.Variable))) return false;
-        return (RunDirectory.ConfigToShow(RunDirectory.DefaultPath) ?? PublishedConfig.Newest("")) is null;
+        return (LogDirectory.ConfigToShow(LogDirectory.DefaultPath) ?? PublishedConfig.Newest("")) is null;
     }
 
     private bool AsksForToken(CommandResult given) => given.GetResult(_token) is { Tokens.Count: > 0 } || given.GetResult(_run) is not null;

@@ -38,7 +38,7 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
     /// <summary>Finds the pace from the interval or the scheduler's length. Returns the problem if that fails, or null.</summary>
     /// <param name="run">The length of the run.</param>
     /// <param name="hasEpochs">Whether the run counts epochs, even if their number is not known.</param>
-    public string? Fit(in RunLength run, bool hasEpochs)
+    public string? Fit(in PlanLength run, bool hasEpochs)
     {
         SchedulePace? pace = SchedulePace.Of(interval, LengthOf(scheduler), run);
         string name = scheduler.GetType().Name;
@@ -116,7 +116,7 @@ internal sealed class FollowedScheduler(LRScheduler scheduler, SchedulerInterval
 
     private void FitToPlan(TrainingView run)
     {
-        var length = new RunLength(run.PlannedSteps, run.PlannedEpochs, Stretch: 1, Accumulation: 1);
+        var length = new PlanLength(run.PlannedSteps, run.PlannedEpochs, Stretch: 1, Accumulation: 1);
         if (Fit(length, hasEpochs: run.PlannedEpochs > 0) is { } problem)
             throw new InvalidOperationException(problem);
     }

@@ -76,10 +76,10 @@ internal static class ModuleTensors
     }
 
     /// <summary>Describes a tensor. Its address is known only in host memory.</summary>
-    public static ModelTensor Describe(string name, Tensor tensor, TensorKind kind)
+    public static ListedTensor Describe(string name, Tensor tensor, TensorKind kind)
     {
         string type = tensor.dtype == ScalarType.Byte ? "uint8" : tensor.dtype.ToString().ToLowerInvariant();
-        var described = new ModelTensor(name, kind, type, tensor.shape, tensor.is_sparse ? tensor.shape : tensor.stride(), Address: 0)
+        var described = new ListedTensor(name, kind, type, tensor.shape, tensor.is_sparse ? tensor.shape : tensor.stride(), Address: 0)
         {
             FrameworkProblem = tensor switch
             {

@@ -6,7 +6,7 @@ using static TorchSharp.torch.optim.lr_scheduler;
 namespace Dpwa.TorchSharp.Binding;
 
 /// <summary>The learning rates of a training. They follow a function of the progress, a scheduler, or the program.</summary>
-internal sealed class Schedules(DpwaTorchAdapter adapter, Optimizer[] optimizers, Func<double, double>? function, RunLength length)
+internal sealed class Schedules(DpwaTorchAdapter adapter, Optimizer[] optimizers, Func<double, double>? function, PlanLength length)
 {
     private readonly List<LRScheduler> _schedulers = [];
     private CopiedRates? _copied;

@@ -22,7 +22,7 @@ internal static class NeighboringCheckpoints
 
         void CompareWith(FileInfo other, string ownName, string otherName)
         {
-            if (RunCheckpoint.Describe(otherName, TryRead(other)) is { } found && RunCheckpoint.Describe(ownName, state) is { } loaded)
+            if (CheckpointCodec.Describe(otherName, TryRead(other)) is { } found && CheckpointCodec.Describe(ownName, state) is { } loaded)
                 check.Compare(loaded, found, other.LastWriteTimeUtc);
         }
     });
@@ -35,7 +35,7 @@ internal static class NeighboringCheckpoints
         try
         {
             using var file = new CheckpointFile(candidate.FullName, verifiesData: false);
-            return WorkerMetadata.Read(file);
+            return CheckpointCodec.FromMetadata(file);
         }
         catch (DpwaCheckpointException)
         {

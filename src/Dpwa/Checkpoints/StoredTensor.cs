@@ -41,7 +41,7 @@ internal sealed record StoredTensor(string Name, StoredType Type, ImmutableArray
     public long ByteLength => Shape.Aggregate((long)ElementSize, (product, dimension) => checked(product * dimension));
 
     /// <exception cref="ArgumentException">The tensor cannot be stored.</exception>
-    public static StoredTensor Of(ModelTensor tensor)
+    public static StoredTensor Of(ListedTensor tensor)
     {
         int type = Array.IndexOf(TorchTypes, tensor.Type);
         string? problem = tensor.FrameworkProblem;

@@ -25,7 +25,7 @@ internal static partial class WeightsFile
     /// <param name="takesAverage">true to load the first moving average of each tensor that has one.</param>
     /// <param name="isStrict">true to require the tensors that workers exchange by default.</param>
     /// <exception cref="DpwaCheckpointException">The file does not fit.</exception>
-    public static void Load(CheckpointFile file, ModelTensor[] model, Func<int, LiveTensor> open, bool takesAverage, bool isStrict)
+    public static void Load(CheckpointFile file, ListedTensor[] model, Func<int, LiveTensor> open, bool takesAverage, bool isStrict)
     {
         HashSet<string> namesInFile = [.. file.Tensors.Select(tensor => tensor.Name)];
         HashSet<string> namesInModel = [.. model.Select(tensor => tensor.Name)];
@@ -59,7 +59,7 @@ internal static partial class WeightsFile
     }
 
     /// <summary>Loads a file into native memory. The function gets a tensor's index and size, and returns its address.</summary>
-    public static void Load(string path, ModelTensor[] model, Func<int, long, nint> memoryOf, bool takesAverage, bool isStrict)
+    public static void Load(string path, ListedTensor[] model, Func<int, long, nint> memoryOf, bool takesAverage, bool isStrict)
     {
         using var file = new CheckpointFile(path);
         Load(file, model, Open, takesAverage, isStrict);
@@ -75,10 +75,10 @@ internal static partial class WeightsFile
     }
 
     /// <summary>Returns the tensors that workers exchange by default, but that are not among the names in a file.</summary>
-    private static string[] MissingTensors(ModelTensor[] model, HashSet<string> namesInFile)
+    private static string[] MissingTensors(ListedTensor[] model, HashSet<string> namesInFile)
     {
         // Tied weights are stored under only one of their names. That one comes first, so that it stands for all.
-        IEnumerable<ModelTensor> trained = model.Where(tensor => !tensor.IsFrozen).OrderBy(tensor => !namesInFile.Contains(tensor.Name));
+        IEnumerable<ListedTensor> trained = model.Where(tensor => !tensor.IsFrozen).OrderBy(tensor => !namesInFile.Contains(tensor.Name));
         var selector = new TensorSelector(new([], []), includesFrozen: false);
         return [.. selector.Usable(trained).Select(tensor => tensor.Name).Except(namesInFile)];
     }

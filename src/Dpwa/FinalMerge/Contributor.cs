@@ -39,7 +39,7 @@ internal sealed class Contributor(
     public Contribution Verdict { get; set; }
 
     /// <summary>The description of the peer's model; null until it has arrived.</summary>
-    public ModelProfile? Profile { get; private set; }
+    public MergeProfile? Profile { get; private set; }
 
     /// <summary>Whether the blocks are those of the peer's residual, instead of its weights.</summary>
     public bool SendsResidual { get; set; }
@@ -65,12 +65,12 @@ internal sealed class Contributor(
     {
         WasAsked = true;
         Profile ??= await RetryAsync(() => transport.GetAsync(
-            peer, new RawMessage(MessageType.ProfileRequest), static (call, _) => ModelProfile.Read(call))).ConfigureAwait(false);
+            peer, new RawMessage(MessageType.ProfileRequest), static (call, _) => MergeProfile.Read(call))).ConfigureAwait(false);
         return Profile is not null;
     }
 
     /// <summary>Downloads the whole model by the ordinary state transfer. Returns null if that fails.</summary>
-    public ValueTask<DownloadedModel?> TryDownloadAsync(ModelTransfer transfer) => RetryAsync<DownloadedModel>(async () =>
+    public ValueTask<DownloadedModel?> TryDownloadAsync(SnapshotDownload transfer) => RetryAsync<DownloadedModel>(async () =>
     {
         var request = new DownloadRequest(DownloadRequest.ForFinalMerge, FetchPurpose.Read) { Sequence = Profile!.Info.Sequence };
         DownloadedModel model = await transfer.DownloadAsync(peer, request).ConfigureAwait(false);
@@ -138,7 +138,7 @@ internal sealed class Contributor(
             // A peer that has finished answers "busy" until it has stopped its updates, which it is about to do.
             // Neither that nor an outage counts against it.
             WorkerEntry? entry = members.View.FindAwaited(peer.Id);
-            bool isComing = failure.Kind == FailureKind.Busy && entry?.Stage == RunStage.Finished;
+            bool isComing = failure.Kind == FailureKind.Busy && entry?.Stage == MergeStage.Finished;
             if (isComing || heartbeats.Liveness.MayBeInOutage(peer.Id))
                 failures = 0;
             else

@@ -18,7 +18,7 @@ namespace Dpwa.FinalMerge;
 /// better peer's model, and then judges the other peers again.
 /// </remarks>
 internal sealed class FinalAverage(
-    WorkerContext context, ITransport transport, Heartbeats heartbeats, MergeMembers members, Replica replica, ModelTransfer transfer,
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, MergeMembers members, Replica replica, SnapshotDownload transfer,
     ProfileJudge judge, OwnContribution own)
 {
     /// <summary>With shared data, the residuals of this many peers are as good as those of all. It also limits the downloads.</summary>
@@ -81,7 +81,7 @@ internal sealed class FinalAverage(
         [
             .. from peer in context.Peers.Ids.Except(_ownerVerdicts.Keys).Select(context.Peers.Record).OfType<PeerRecord>()
                let entry = view.FindAwaited(peer.Id)
-               where !view.IsGone(peer.Id) && entry is null or { Stage: not RunStage.Training, HoldsModel: false }
+               where !view.IsGone(peer.Id) && entry is null or { Stage: not MergeStage.Training, HoldsModel: false }
                orderby peer.IsUnreachable && !transport.IsConnected(peer.Id), entry?.Steps descending
                select new Contributor(context, transport, heartbeats, members, _layout, peer),
         ];
@@ -103,7 +103,7 @@ internal sealed class FinalAverage(
                 .WhereAsync(group, MaxProfiles, peer => peer.TryFetchProfileAsync(), skipsSlow: !needsAll).ConfigureAwait(false);
 
             // The most complete model comes first, so that this worker copies only one.
-            foreach (Contributor peer in described.OrderByDescending(peer => peer.Profile!.History.Progress))
+            foreach (Contributor peer in described.OrderByDescending(peer => peer.Profile!.Contender.Progress))
             {
                 IEnumerable<Contributor> voters = peers.Where(one => one.Profile is not null).Take(MaxProfiles);
                 (Contribution ownVerdict, Contribution peerVerdict) = judge.Judge(own, peer, voters);
@@ -222,7 +222,7 @@ internal sealed class FinalAverage(
 
     private Ledger LedgerOfMean(Contributor[] peers)
     {
-        Ledger ledger = replica.History.SharedLedger(copy: new Ledger());
+        Ledger ledger = replica.Ledgers.SharedLedger(copy: new Ledger());
         foreach (Contributor peer in peers)
         {
             if (peer.SendsResidual)

@@ -10,14 +10,14 @@ namespace Dpwa.FinalMerge;
 
 /// <summary>Downloads the final model by the ordinary state transfer, from any peer that has it.</summary>
 /// <remarks>
-/// <see cref="RunEnd"/> calls this class when the worker needs the weights of an announced final model. A <i>holder</i>
+/// <see cref="EndProtocol"/> calls this class when the worker needs the weights of an announced final model. A <i>holder</i>
 /// is a peer whose heartbeat says that it has them. After a failed attempt, the worker waits for the membership table to change,
 /// and chooses a holder again. After a successful one, it becomes a holder itself, so that the saver need not serve all
 /// peers.
 /// </remarks>
 internal sealed class FinalDownload(
-    WorkerContext context, ITransport transport, Heartbeats heartbeats, MergeMembers members, ModelTransfer transfer,
-    ModelComparison comparison)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, MergeMembers members, SnapshotDownload transfer,
+    PeerComparison comparison)
 {
     /// <summary>The final model that has turned out to be an outlier, if any.</summary>
     public FinalId Rejected { get; private set; }

@@ -17,30 +17,30 @@ namespace Dpwa.FinalMerge;
 /// <param name="Sketch">
 /// Its <see cref="ParameterSketch"/>, folded to a kilobyte. Distances have a standard error of 4.4 %, or more if all tensors are shorter.
 /// </param>
-internal sealed record ModelProfile(ModelInfo Info, Ledger Ledger, bool HasResidual, double Size, float[] Sketch) : IMessage
+internal sealed record MergeProfile(ModelInfo Info, Ledger Ledger, bool HasResidual, double Size, float[] Sketch) : IMessage
 {
     public const int SketchLength = 256;
 
     public MessageType Type => MessageType.Profile;
 
-    public ModelHistory History => new(Info.Version, Ledger);
+    public Contender Contender => new(Info.Version, Ledger);
 
     /// <summary>Describes a snapshot, in two passes over it.</summary>
-    public static ModelProfile Of(Snapshot model, in ModelInfo info, bool hasResidual)
+    public static MergeProfile Of(Snapshot model, in ModelInfo info, bool hasResidual)
     {
         float[] sketch = new float[SketchLength];
         foreach (float[] part in ParameterSketch.Of(model).Chunk(SketchLength))
             TensorPrimitives.Add(sketch, part, sketch);
         var ledger = new Ledger();
         ledger.CopyFrom(model.Ledger);
-        return new(info, ledger, hasResidual, ModelDistance.Between(model, model).OwnSize, sketch);
+        return new(info, ledger, hasResidual, PeerDistance.Between(model, model).OwnSize, sketch);
     }
 
-    public static ModelProfile Read(ICall call) => call.Read(Schema.Profile.Parser, fields =>
+    public static MergeProfile Read(ICall call) => call.Read(Schema.Profile.Parser, fields =>
     {
         Untrusted.Require(fields is { Size: >= 0, Sketch.Count: SketchLength });
         var info = ModelInfo.From(fields.Model, call.Message);
-        return new ModelProfile(info, LedgerSchema.From(fields.Ledger), fields.HasResidual, fields.Size, [.. fields.Sketch]);
+        return new MergeProfile(info, LedgerSchema.From(fields.Ledger), fields.HasResidual, fields.Size, [.. fields.Sketch]);
     });
 
     public void Write(ref WireWriter writer) => writer.Message(new Schema.Profile
@@ -53,7 +53,7 @@ internal sealed record ModelProfile(ModelInfo Info, Ledger Ledger, bool HasResid
     });
 
     /// <summary>Estimates the distance of a peer's model. The sketches lack running statistics, but the norms include them.</summary>
-    public ModelDistance DistanceTo(ModelProfile peer)
+    public PeerDistance DistanceTo(MergeProfile peer)
     {
         double least = Math.Abs(Math.Sqrt(Size) - Math.Sqrt(peer.Size));
         double distance = double.MaxNumber(TensorPrimitives.Distance(Sketch, peer.Sketch), least);
@@ -62,7 +62,7 @@ internal sealed record ModelProfile(ModelInfo Info, Ledger Ledger, bool HasResid
 }
 
 /// <summary>Requests consecutive blocks of a worker's last model; see <see cref="BlockCodec"/>.</summary>
-/// <param name="Sequence">The number of the snapshot in its <see cref="ModelProfile"/>.</param>
+/// <param name="Sequence">The number of the snapshot in its <see cref="MergeProfile"/>.</param>
 /// <param name="IsResidual">true for the residual; false for the weights.</param>
 /// <param name="First">The index of the first block.</param>
 /// <param name="End">The index after the last block.</param>

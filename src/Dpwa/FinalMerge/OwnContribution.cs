@@ -15,12 +15,12 @@ internal sealed class OwnContribution(Replica replica, WorkerPolicies policies, 
     /// <summary>The largest share of the samples whose updates a saver may have missed without copying a peer's model.</summary>
     private const double MaxOldGaps = 0.15;
 
-    private volatile ModelProfile? _profile;
+    private volatile MergeProfile? _profile;
 
     public Residual? Residual { get; set; } = residual;
 
     /// <summary>The description of the model; null while that still changes.</summary>
-    public ModelProfile? Profile => _profile;
+    public MergeProfile? Profile => _profile;
 
     /// <summary>The model's gaps if they are few and old, so that a peer's model would hardly be better; otherwise, null.</summary>
     /// <remarks>Published values are absolute, so each one also brings the earlier updates of its weight.</remarks>
@@ -51,8 +51,8 @@ internal sealed class OwnContribution(Replica replica, WorkerPolicies policies, 
         if (model is null || model.Sequence == _profile?.Info.Sequence)
             return;
 
-        ModelInfo info = replica.History.InfoOf(model, model.PublishedAt) with { HasJumped = policies.HasJumped };
-        _profile = ModelProfile.Of(model, info, Residual is { IsPrivate: false });
+        ModelInfo info = replica.Ledgers.InfoOf(model, model.PublishedAt) with { HasJumped = policies.HasJumped };
+        _profile = MergeProfile.Of(model, info, Residual is { IsPrivate: false });
     }
 
     /// <summary>Answers a request for the profile or for blocks.</summary>

@@ -14,7 +14,7 @@ namespace Dpwa.FinalMerge;
 /// therefore compares each peer's ledger and sketch of the weights with its own. Either of the two may be left out.
 /// </remarks>
 internal sealed class ProfileJudge(
-    WorkerContext context, MergeMembers members, Replica replica, ModelComparison comparison, DecisionLog decisions)
+    WorkerContext context, MergeMembers members, Replica replica, PeerComparison comparison, DecisionLog decisions)
 {
     private Situation Situation => comparison.Situation with
     {
@@ -29,12 +29,12 @@ internal sealed class ProfileJudge(
     /// <param name="voters">A few peers. If the two models are far apart, the one that more of them are close to is right.</param>
     public (Contribution Own, Contribution Peer) Judge(OwnContribution saver, Contributor peer, IEnumerable<Contributor> voters)
     {
-        ModelProfile own = saver.Profile!;
-        ModelProfile theirs = peer.Profile!;
+        MergeProfile own = saver.Profile!;
+        MergeProfile theirs = peer.Profile!;
         RangeSet? keptGaps = saver.KeptGaps;
         peer.SendsResidual = ShareAnchor(saver, theirs) && !Reconciler.NeedsWeightsOf(Without(keptGaps, own.Ledger), theirs.Ledger);
-        ModelHistory ownHistory = own.History with { HasHarmlessGaps = peer.SendsResidual && keptGaps is not null };
-        ExchangeAction action = Reconciler.Decide(ownHistory, theirs.History with { HasHarmlessGaps = peer.SendsResidual }, Situation);
+        Contender ownHistory = own.Contender with { HasHarmlessGaps = peer.SendsResidual && keptGaps is not null };
+        ExchangeAction action = Reconciler.Decide(ownHistory, theirs.Contender with { HasHarmlessGaps = peer.SendsResidual }, Situation);
         OutlierEvidence evidence = comparison.EvidenceFor(theirs.Info) with { Majority = Votes(theirs) - Votes(own) };
         CommitResult result = action == ExchangeAction.KeepOwn ? default : replica.JudgeFinal(own.DistanceTo(theirs), evidence);
         if (!result.IsApplied)
@@ -58,14 +58,14 @@ internal sealed class ProfileJudge(
         };
 
         // A third worker votes for a model if it is closer to that than half the distance between the two.
-        int Votes(ModelProfile model) =>
+        int Votes(MergeProfile model) =>
             voters.Count(voter => voter != peer && 4 * voter.Profile!.DistanceTo(model).Squared < own.DistanceTo(theirs).Squared);
     }
 
     /// <summary>Returns true if the residual of either worker can be added to the other's anchor; otherwise, false.</summary>
-    public bool ShareAnchor(OwnContribution saver, ModelProfile theirs)
+    public bool ShareAnchor(OwnContribution saver, MergeProfile theirs)
     {
-        ModelProfile own = saver.Profile!;
+        MergeProfile own = saver.Profile!;
         if (!own.HasResidual || !theirs.HasResidual || saver.Residual!.HasStaleAnchor)
             return false;
         bool hasSameStart = !own.Info.Version.InitialWeights.DifferFrom(theirs.Info.Version.InitialWeights);
@@ -74,8 +74,8 @@ internal sealed class ProfileJudge(
 
     private void LogDecision(ExchangeAction action, OwnContribution saver, Contributor peer)
     {
-        ModelProfile own = saver.Profile!;
-        ModelProfile theirs = peer.Profile!;
+        MergeProfile own = saver.Profile!;
+        MergeProfile theirs = peer.Profile!;
         if (action == ExchangeAction.Adopt && ShareAnchor(saver, theirs))
             context.Log.MergeStartsFromPeer(peer.Name);
         else

@@ -86,14 +86,14 @@ internal sealed class ResultFile(string worker, uint run, bool hasMetNobody, Fun
                 return saved.Samples > samples;
 
             // In a tie, the file stays, unless the program saves the same final model again.
-            ModelProgress inFile = id.Progress with { Amount = saved.Amount, MergedWorkers = saved.Workers };
+            ProgressKey inFile = id.Progress with { Amount = saved.Amount, MergedWorkers = saved.Workers };
             return saved.Nonce == id.Nonce ? inFile.IsAheadOf(id.Progress) : !id.Progress.IsAheadOf(inFile);
         }
 
         // A worker that continues a run alone may not know its ID, but can replace its unfinished model.
         if (saved is { IsUnfinished: true })
         {
-            ModelProgress inFile = id.Progress with { Amount = saved.Amount };
+            ProgressKey inFile = id.Progress with { Amount = saved.Amount };
             if (!inFile.IsAheadOf(id.Progress))
                 return false;
         }

@@ -13,7 +13,7 @@ namespace Dpwa.FinalMerge;
 /// such peers, and so elect another saver.
 /// </remarks>
 internal sealed class SaverFilter(
-    WorkerContext context, MergeMembers members, ReplicaHistory history, OwnContribution own, FinalDownload download)
+    WorkerContext context, MergeMembers members, ReplicaLedgers ledgers, OwnContribution own, FinalDownload download)
 {
     /// <summary>Whether a final model was announced while this worker still trained.</summary>
     private readonly bool _isLate = members.View.All.Any(peer => peer.Announced is not null);
@@ -54,7 +54,7 @@ internal sealed class SaverFilter(
     /// <summary>Returns true if this worker would lose progress by taking an incomplete final model; otherwise, false.</summary>
     private bool IsOwnModelBetterThan(FinalId incomplete)
     {
-        Ledger ledger = history.SharedLedger(copy: new Ledger());
+        Ledger ledger = ledgers.SharedLedger(copy: new Ledger());
         if (ledger.IsFull)
             return true;
 
@@ -64,8 +64,8 @@ internal sealed class SaverFilter(
 
         // Unless the run was stopped, a worker that has trained on after the announcement has done so on purpose.
         if (_isLate && members.View.Stop is null)
-            return ModelProgress.AsFinal(ledger).IsAheadOf(incomplete.Progress);
-        var at = new Situation(context.Options, history.Method, LiveWorkers: members.View.Awaited.Length + 1);
+            return ProgressKey.AsFinal(ledger).IsAheadOf(incomplete.Progress);
+        var at = new Situation(context.Options, ledgers.Method, LiveWorkers: members.View.Awaited.Length + 1);
         return Reconciler.IsFarAheadOfFinal(ledger, incomplete.Progress, at);
     }
 }

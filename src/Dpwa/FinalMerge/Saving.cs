@@ -20,7 +20,7 @@ namespace Dpwa.FinalMerge;
 /// <param name="file">Chooses the path.</param>
 /// <param name="block">Blocks the caller until a condition holds. Returns false if it does not within a limit.</param>
 internal sealed class Saving(
-    WorkerContext context, Heartbeats heartbeats, RunEnd end, ResultFile file, Func<Func<bool>, TimeSpan, bool> block)
+    WorkerContext context, Heartbeats heartbeats, EndProtocol end, ResultFile file, Func<Func<bool>, TimeSpan, bool> block)
 {
     /// <summary>The result of <see cref="StandBy"/> in a worker that returns to its program.</summary>
     public const int Returns = -1;
@@ -59,7 +59,7 @@ internal sealed class Saving(
     public event Action? Failed;
 
     /// <summary>Whether this worker is the saver.</summary>
-    public bool Saves => View.Self.Stage == RunStage.Saver;
+    public bool Saves => View.Self.Stage == MergeStage.Saver;
 
     /// <summary>Whether this worker must write the current save.</summary>
     public bool IsDue => Saves && !Has(_save);
@@ -89,7 +89,7 @@ internal sealed class Saving(
         {
             if (!_hasFailed || Saver.Path is not null)
                 return false;
-            bool hasSuccessor = View.Awaited.Any(peer => peer.Stage is RunStage.Finished or RunStage.Standby or RunStage.Saver);
+            bool hasSuccessor = View.Awaited.Any(peer => peer.Stage is MergeStage.Finished or MergeStage.Standby or MergeStage.Saver);
             return !CanFailOver || !hasSuccessor;
         }
     }
@@ -108,7 +108,7 @@ internal sealed class Saving(
             SavedResult? saved = _own ?? View.Saved;
             if (saved is not null)
                 return (saved.Worker, saved.Path is "" ? null : saved.Path);
-            if (EndRules.SaverIn(View) is { Stage: RunStage.Saver } saver)
+            if (EndRules.SaverIn(View) is { Stage: MergeStage.Saver } saver)
                 return (saver.Name, null);
             return (end.Announcement!.Name, null);
         }
@@ -223,13 +223,13 @@ internal sealed class Saving(
     {
         if (GoesOn || Has(Ended))
             return true;
-        return IsSettled && !View.AnyIs(RunStage.Saver);
+        return IsSettled && !View.AnyIs(MergeStage.Saver);
     }
 
     private bool IsNeededByStandby()
     {
         MergeView view = View;
-        WorkerEntry[] standbys = Array.FindAll(view.Awaited, peer => peer.Stage == RunStage.Standby);
+        WorkerEntry[] standbys = Array.FindAll(view.Awaited, peer => peer.Stage == MergeStage.Standby);
         if (standbys.Any(peer => peer.KnownSaves < view.Saved?.Saves.Length))
             return true;
         return standbys.Any(peer => !peer.HoldsModel) && view.Self.HoldsModel && GoesOn;
@@ -262,8 +262,8 @@ internal sealed class Saving(
 
             WorkerEntry saver = EndRules.SaverIn(view);
             StartTimeoutOf(saver);
-            RunStage stage = end.Apply(EndEvent.SaveIsDue, view);
-            if (stage == RunStage.Saver)
+            MergeStage stage = end.Apply(EndEvent.SaveIsDue, view);
+            if (stage == MergeStage.Saver)
             {
                 context.Log.StepsInAsSaver();
                 continue;

@@ -13,14 +13,14 @@ namespace Dpwa.Hosting;
 
 /// <summary>Collects the summary of a run from the parts of a worker, and logs it. Create it right after the last step.</summary>
 internal sealed class EndReport(
-    WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, WorkerPolicies policies, TrainingLoop loop, DataCheck data,
-    RunEnd end)
+    WorkerContext context, Heartbeats heartbeats, ReplicaLedgers ledgers, WorkerPolicies policies, TrainingLoop loop, DataCheck data,
+    EndProtocol end)
 {
     // Without a plan, the user is warned if the peers have trained this much longer than this worker.
     private const double MinStepsApart = 50;
     private const double MinShareApart = 0.1;
 
-    private readonly double _clockAtFinish = history.Version.Clock;
+    private readonly double _clockAtFinish = ledgers.Version.Clock;
 
     /// <inheritdoc cref="MergeResult.HasStaleAverages"/>
     public bool HasStaleAverages => end.Own.Residual is not null && loop.Progress.HasPaused;
@@ -31,8 +31,8 @@ internal sealed class EndReport(
     public RunSummary Summarize(MembershipSnapshot members, string? endedBy)
     {
         FinalTotals totals = end.Result?.Totals
-            ?? new FinalTotals(heartbeats.History.Age, TimeSpan.Zero, loop.Progress.RecentLoss ?? double.NaN);
-        Ledger ledger = history.LiveLedger(new Ledger());
+            ?? new FinalTotals(heartbeats.Lifetime.Age, TimeSpan.Zero, loop.Progress.RecentLoss ?? double.NaN);
+        Ledger ledger = ledgers.LiveLedger(new Ledger());
         RunSummary summary = Summaries.Of(members, context.Peers.Names, ledger, end.Result, endedBy, totals) with
         {
             HasMixedData = data.HaveDiffered(members),
@@ -45,7 +45,7 @@ internal sealed class EndReport(
         };
 
         // If the final model has come from the relay, this worker has not trained it, and does not know its recipe.
-        if (history.Final is not null)
+        if (ledgers.Final is not null)
             return summary;
         return summary with
         {
@@ -95,7 +95,7 @@ internal sealed class EndReport(
 
     private void WarnIfPeersTrainedLonger()
     {
-        double clock = history.Version.Clock;
+        double clock = ledgers.Version.Clock;
         if (_clockAtFinish >= MinStepsApart && clock - _clockAtFinish > Math.Max(MinStepsApart, MinShareApart * clock))
             context.Log.Once("ended apart")?.EndedApart(_clockAtFinish, clock, Wording.Current.SharedLoops);
     }

@@ -38,7 +38,7 @@ internal sealed class FinalOffer(
         get
         {
             WorkerEntry self = heartbeats.View.Self;
-            bool isSaver = self.HoldsModel && self.Stage is RunStage.Saver or RunStage.Resigned;
+            bool isSaver = self.HoldsModel && self.Stage is MergeStage.Saver or MergeStage.Resigned;
             return isSaver && _final is { } final ? OfferOfMean(final, self.Rank) : null;
         }
     }
@@ -88,7 +88,7 @@ internal sealed class FinalOffer(
         }
 
         // No snapshot of the training has such a sequence number, so a download that is under way cannot mix the two.
-        replica.History.CopyTo(spare.Memory);
+        replica.Ledgers.CopyTo(spare.Memory);
         spare.Memory.Sequence = ulong.MaxValue - (ulong)_changes;
         spare.Memory.IsAnchor = false;
         server.Returned = spare.Memory.Lease();
@@ -132,9 +132,9 @@ internal sealed class FinalOffer(
 
     private ModelOffer OfferOfMean(FinalModel final, int rank)
     {
-        var offer = new ModelOffer(heartbeats.Id.Number, replica.History.ContainedSteps);
+        var offer = new ModelOffer(heartbeats.Id.Number, replica.Ledgers.ContainedSteps);
         if (_isInterrupted)
-            return offer with { ContainedSteps = replica.History.SharedLedger(new Ledger()).StepsOfInterruptedMean, Revision = 1 };
+            return offer with { ContainedSteps = replica.Ledgers.SharedLedger(new Ledger()).StepsOfInterruptedMean, Revision = 1 };
 
         // The weights of a saver that has taken over supersede all those of its predecessor.
         return offer with { Final = final.Id, Revision = rank * (MaxChanges + 1) + _changes };

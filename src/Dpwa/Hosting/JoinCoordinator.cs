@@ -8,8 +8,8 @@ namespace Dpwa.Hosting;
 /// <summary>The training thread's side of a join: it probes the peers, and then waits while a model is copied.</summary>
 /// <remarks>Both run in the background. A call returns null when its <c>limit</c> expires, and the next call continues the wait.</remarks>
 internal sealed class JoinCoordinator(
-    WorkerContext context, RunSessions sessions, TrainerTasks tasks, TrainingStart start, IMethod method, LiveModel live,
-    RejectionWatch rejections, RunEntry entry, RunAdmission admission, PeerProbe probe,
+    WorkerContext context, SessionSequence sessions, TrainerTasks tasks, TrainingStart start, IMethod method, LiveModel live,
+    RejectionWatch rejections, Handover handover, CompatibilityCheck compatibility, PeerProbe probe,
     Func<MethodJoin?, string?, LateJoin> createJoin)
 {
     /// <summary>The probe of <see cref="FindRunAsync"/>. It is no state of the worker, because it changes nothing.</summary>
@@ -24,7 +24,7 @@ internal sealed class JoinCoordinator(
 
         _search = null;
         ProbeResult result = await search.ConfigureAwait(false);
-        return result.Found is { } found && admission.Check(found) is Compatibility.Fits;
+        return result.Found is { } found && compatibility.Check(found) is Compatibility.Fits;
     }
 
     /// <summary>Copies the model of a peer that is already training; see <see cref="LateJoin.RunAsync"/>.</summary>
@@ -33,7 +33,7 @@ internal sealed class JoinCoordinator(
         if (sessions.Current.State is not (WorkerState.Probing or WorkerState.Joining))
             BeginProbe(longest);
 
-        RunSession session = sessions.Current;
+        TrainingSession session = sessions.Current;
         if (session.State is WorkerState.Probing(Task<ProbeResult> probing))
         {
             if (!await wait(() => probing.IsCompleted, limit).ConfigureAwait(false))
@@ -81,5 +81,5 @@ internal sealed class JoinCoordinator(
     }
 
     private Task<ProbeResult> StartProbe(TimeSpan timeout) =>
-        tasks.Run(() => probe.RunAsync(timeout, entry.NeedsDescription), fallback: new ProbeResult([]));
+        tasks.Run(() => probe.RunAsync(timeout, handover.NeedsDescription), fallback: new ProbeResult([]));
 }

@@ -10,7 +10,8 @@ namespace Dpwa.Hosting;
 
 /// <summary>The reasons for which a worker may not train in a run. They are checked after a join, and before each step.</summary>
 internal sealed class JoinRefusals(
-    WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, RunSessions sessions, RunEntry entry, RejectionWatch rejections)
+    WorkerContext context, Heartbeats heartbeats, ReplicaLedgers ledgers, SessionSequence sessions, Handover handover,
+    RejectionWatch rejections)
 {
     private bool _hasCheckedContinuation;
 
@@ -22,7 +23,7 @@ internal sealed class JoinRefusals(
     /// <summary>Asks a peer that has another model for the first tensor that differs, and adds that to the reason.</summary>
     public required Func<PeerRecord, Failure, Failure> Explain { get; init; }
 
-    private RunWatch Watch => sessions.Current.Watch;
+    private EndWatch Watch => sessions.Current.Watch;
 
     private bool HasPeerWithSteps => heartbeats.View.Alive.Any(peer => peer.HasStepped);
 
@@ -44,8 +45,8 @@ internal sealed class JoinRefusals(
 
         if (context.Options.HeldRank is { Stopped: { IsCompleted: true } stopped })
             throw DpwaJoinException.StoppedBy(stopped.Result);
-        if (entry.LatestTraining != 0)
-            ThrowIfFinishedBefore(entry.LatestTraining);
+        if (handover.LatestTraining != 0)
+            ThrowIfFinishedBefore(handover.LatestTraining);
         if (!_hasCheckedContinuation)
             CheckContinuation(joined);
     }
@@ -54,14 +55,14 @@ internal sealed class JoinRefusals(
     private void ThrowIfFinishedBefore(byte latest)
     {
         RunId own = heartbeats.Id;
-        if (own.Precedes(new RunId { Number = latest }) && !entry.Experiment.HasCheckpoint)
+        if (own.Precedes(new RunId { Number = latest }) && !handover.Experiment.HasCheckpoint)
         {
             throw Refused($"the run has reached training {latest} of its command, but this process is at training {own.Number}, which has "
                 + "ended and would be repeated. To continue, let the program resume from its checkpoints. To train anew, start another "
                 + "run; with a token, add --run NAME");
         }
 
-        entry.LatestTraining = 0;
+        handover.LatestTraining = 0;
     }
 
     /// <summary>Before the first step, throws if this job would begin a run again, or may not continue a suspended one.</summary>
@@ -69,9 +70,9 @@ internal sealed class JoinRefusals(
     {
         bool hasModelOfPeer = joined.HasModel && joined.Peer != Relay.Name;
         string otherwise = joined.HasModel ? "continue from the relay's model" : "train from the beginning";
-        if (!hasModelOfPeer && FindsRunSuspended() && entry.Experiment.RefusalBySuspendedRun(origin: 0, otherwise) is { } refusal)
+        if (!hasModelOfPeer && FindsRunSuspended() && handover.Experiment.RefusalBySuspendedRun(origin: 0, otherwise) is { } refusal)
             throw Refused(refusal);
-        if (!joined.HasModel && WouldBeginAgain() && entry.Experiment.RefusalByLostProgress() is { } reason)
+        if (!joined.HasModel && WouldBeginAgain() && handover.Experiment.RefusalByLostProgress() is { } reason)
             throw Refused(reason);
 
         _hasCheckedContinuation = true;
@@ -92,7 +93,7 @@ internal sealed class JoinRefusals(
     /// <summary>Returns true if the run had made progress before this command was restarted, and neither it nor a peer has that.</summary>
     private bool WouldBeginAgain()
     {
-        if (Start.Program?.HadAdvanced(heartbeats.Id.Number) is not true || history.ContainedSteps > 0 || HasPeerWithSteps)
+        if (Start.Program?.HadAdvanced(heartbeats.Id.Number) is not true || ledgers.ContainedSteps > 0 || HasPeerWithSteps)
             return false;
 
         // A worker whose run has ended without it takes no step anyway.

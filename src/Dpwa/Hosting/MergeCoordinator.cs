@@ -12,13 +12,13 @@ namespace Dpwa.Hosting;
 
 /// <summary>The training thread's side of the final merge: it publishes the last model, waits, and takes the final one.</summary>
 /// <remarks>
-/// <see cref="RunEnd"/> does the merge in the background, on the shared state. When that is over, the worker has an
-/// <see cref="EndedRun"/> until it shuts down or takes another step.
+/// <see cref="EndProtocol"/> does the merge in the background, on the shared state. When that is over, the worker has
+/// <see cref="PostMergeDuties"/> until it shuts down or takes another step.
 /// </remarks>
 internal sealed class MergeCoordinator(
-    WorkerContext context, RunSessions sessions, TrainerTasks tasks, TrainingStart start, IMethod method, Replica replica,
+    WorkerContext context, SessionSequence sessions, TrainerTasks tasks, TrainingStart start, IMethod method, Replica replica,
     LiveModel live, WorkerPolicies policies, StepResults results, TrainingLoop loop, Func<EndRequest, WorkerState.Merging> createMerge,
-    Func<WorkerState.Merging, bool, EndedRun> createEndedRun)
+    Func<WorkerState.Merging, bool, PostMergeDuties> createEndedRun)
 {
     /// <summary>The size in bytes up to which all workers get the final model by default.</summary>
     private const int SmallModel = 64 * 1024;
@@ -61,7 +61,7 @@ internal sealed class MergeCoordinator(
         }
 
         // The worker may have been preempted since the last call.
-        RunEnd end = merge.End;
+        EndProtocol end = merge.End;
         if (request.IsLeaving && !end.Request.IsLeaving)
             end.Members.Request = end.Request with { IsLeaving = true, Wait = request.Wait };
         if (!await TryTakeResultAsync(merge.Work, wait, limit).ConfigureAwait(false))
@@ -77,24 +77,24 @@ internal sealed class MergeCoordinator(
     /// </summary>
     public bool TryTakeFinalModel(TimeSpan limit)
     {
-        RunSession session = sessions.Current;
-        if (session.State is not WorkerState.Ended { Run.NeedsFinalModel: true } ended)
+        TrainingSession session = sessions.Current;
+        if (session.State is not WorkerState.Ended { Duties.NeedsFinalModel: true } ended)
             return true;
 
-        if (ended.Download is null && !ended.Run.Result.Saving!.HasStandbys)
+        if (ended.Download is null && !ended.Duties.Result.Saving!.HasStandbys)
         {
             if (!live.IsUnchanged())
                 return true;
             context.Log.CollectsAgain();
         }
 
-        Task download = ended.Download ?? RunInBackground(ended.Run.End.ObtainWeightsAsync);
+        Task download = ended.Download ?? RunInBackground(ended.Duties.End.ObtainWeightsAsync);
         session.State = ended with { Download = download };
         if (!TryTakeResultAsync(download, tasks.Block, limit).AsTask().Result)
             return false;
 
         session.State = ended with { Download = null };
-        ended.Run.Summarize(endedBy: null);
+        ended.Duties.Summarize(endedBy: null);
         return true;
     }
 
@@ -126,7 +126,7 @@ internal sealed class MergeCoordinator(
             if (last is not null)
                 return last;
 
-            await wait(static () => false, RunEnd.ShortPause).ConfigureAwait(false);
+            await wait(static () => false, EndProtocol.ShortPause).ConfigureAwait(false);
             if (limit != Timeout.InfiniteTimeSpan)
                 return null;
         }
@@ -195,13 +195,13 @@ internal sealed class MergeCoordinator(
         method.StopUpdates();
         results.Take(otherwise: default);
 
-        RunSession session = sessions.Current;
+        TrainingSession session = sessions.Current;
         session.Data.Compare(merge.End.Members.View.Members);
         loop.Progress.Refresh();
         if (merge.End.Result is null)
             merge.End.Apply(EndEvent.GaveUp);
 
-        EndedRun ended = createEndedRun(merge, endsRun);
+        PostMergeDuties ended = createEndedRun(merge, endsRun);
         session.State = new WorkerState.Ended(ended);
         ended.Report();
         return ended.Result;

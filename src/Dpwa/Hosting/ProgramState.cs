@@ -5,7 +5,7 @@ using Dpwa.StateTransfer;
 namespace Dpwa.Hosting;
 
 /// <summary>What a program tells its peers about itself: facts that they compare, and texts for a late worker or a successor.</summary>
-internal sealed class ProgramState(RunEntry entry, Heartbeats heartbeats, RunSessions sessions, Func<ModelSupply> supply)
+internal sealed class ProgramState(Handover handover, Heartbeats heartbeats, SessionSequence sessions, Func<RelaySupply> supply)
 {
     /// <summary>The hashes of this worker's data that the peers compare; see <see cref="DataCheck"/>.</summary>
     public DataHashes Data
@@ -18,13 +18,13 @@ internal sealed class ProgramState(RunEntry entry, Heartbeats heartbeats, RunSes
     public string? MainState => heartbeats.View.MainState?.Text;
 
     /// <inheritdoc cref="ExperimentCheck.Set"/>
-    public void SetFingerprints(IEnumerable<Fingerprint> fingerprints) => entry.Experiment.Set(fingerprints);
+    public void SetFingerprints(IEnumerable<Fingerprint> fingerprints) => handover.Experiment.Set(fingerprints);
 
-    /// <inheritdoc cref="RunEntry.Publish"/>
-    public void Publish(ProgramPart part, string text) => entry.Publish(part, text);
+    /// <inheritdoc cref="Handover.Publish"/>
+    public void Publish(ProgramPart part, string text) => handover.Publish(part, text);
 
-    /// <inheritdoc cref="RunEntry.Take"/>
-    public string? Take(ProgramPart part) => entry.Take(part);
+    /// <inheritdoc cref="Handover.Take"/>
+    public string? Take(ProgramPart part) => handover.Take(part);
 
     /// <summary>Tells the peers and the relay about the checkpoints, for the next main process.</summary>
     /// <param name="progress">The position of the last checkpoint, from 0 to 1.</param>

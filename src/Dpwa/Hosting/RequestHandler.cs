@@ -14,7 +14,7 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Hosting;
 
 /// <summary>The parts of a worker that answer requests about its model.</summary>
-internal sealed record ServedModel(ParameterLayout Layout, IMethod Method, SnapshotServer Server, ModelSupply Supply);
+internal sealed record ServedModel(ParameterLayout Layout, IMethod Method, SnapshotServer Server, RelaySupply Supply);
 
 /// <summary>Passes the messages of peers and tools to the parts of a worker. It never waits for training, nor training for it.</summary>
 /// <remarks>
@@ -23,8 +23,8 @@ internal sealed record ServedModel(ParameterLayout Layout, IMethod Method, Snaps
 /// model. <see cref="AnswerAsync"/> relies on those checks wherever it assumes that a part is not null.
 /// </remarks>
 internal sealed class RequestHandler(
-    RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaHistory history, AddressGossip? addresses,
-    RejectionWatch rejections, RunSessions sessions) : IEndpointOwner
+    RpcEndpoint endpoint, Heartbeats heartbeats, ReplicaLedgers ledgers, AddressGossip? addresses,
+    RejectionWatch rejections, SessionSequence sessions) : IEndpointOwner
 {
     private static readonly ulong Operator = NameHash.Of(WorkerAddress.Operator);
 
@@ -47,9 +47,9 @@ internal sealed class RequestHandler(
     /// <inheritdoc/>
     public void WriteRunHeader(ref WireWriter writer)
     {
-        RunHeader header = heartbeats.Header with
+        SenderHeader header = heartbeats.Header with
         {
-            Step = (ulong)history.Step,
+            Step = (ulong)ledgers.Step,
             Experiment = heartbeats.Experiments.Own?.Hash ?? 0,
             Phase = rejections.Phase,
             Rank = heartbeats.Rank,
@@ -62,7 +62,7 @@ internal sealed class RequestHandler(
     {
         if (link.Worker is not { } peer)
             return;
-        var header = RunHeader.Of(link);
+        var header = SenderHeader.Of(link);
         peer.Reached(header.Step, endpoint.Now);
         rejections.Heard(peer, header);
         if (link.Message.Type is not (MessageType.ExperimentRequest or MessageType.Experiment))
@@ -73,10 +73,10 @@ internal sealed class RequestHandler(
     public Failure? ExplainRefusal(Link link, RefusalReason reason)
     {
         if (reason == RefusalReason.OtherExperiment)
-            return heartbeats.Experiments.Explain(link.Peer, RunHeader.Of(link));
+            return heartbeats.Experiments.Explain(link.Peer, SenderHeader.Of(link));
         if (reason == RefusalReason.OtherMethod && _model?.Method is { } method)
             return MethodMismatch.Explain(link, method.Name);
-        return heartbeats.Header.Explain(RunHeader.Of(link), link.PeerName);
+        return heartbeats.Header.Explain(SenderHeader.Of(link), link.PeerName);
     }
 
     /// <inheritdoc/>
@@ -95,13 +95,13 @@ internal sealed class RequestHandler(
             MessageType.Fetch => model!.Server.AnswerAsync(link, FetchRequest.Read(link)),
             MessageType.MapRequest => MemorySharing.AnswerAsync(endpoint, link),
             MessageType.CircuitRequest or MessageType.CallBackRequest => PeerRelay.AnswerAsync(link),
-            MessageType.ProfileRequest or MessageType.BlocksRequest when sessions.Current.State.RunEnd is { } end =>
+            MessageType.ProfileRequest or MessageType.BlocksRequest when sessions.Current.State.Protocol is { } end =>
                 end.Own.AnswerAsync(link),
             MessageType.LayoutRequest => link.AnswerAsync(new RawMessage(MessageType.Layout), model!.Layout.Encode()),
             MessageType.ManifestRequest => AnswerManifestAsync(link, model!),
             MessageType.ExperimentRequest => heartbeats.Experiments.AnswerAsync(link),
             MessageType.Ping => AnswerPingAsync(link, model),
-            MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, history.Version.Clock)),
+            MessageType.GreetingRequest => link.AnswerAsync(new Greeting(endpoint.Name, ledgers.Version.Clock)),
             MessageType.AddressRequest => addresses!.AnswerAsync(link),
             MessageType.RankRequest => _admission!.AnswerAsync(link),
             MessageType.RosterRequest => _admission!.AnswerRosterAsync(link),
@@ -134,7 +134,7 @@ internal sealed class RequestHandler(
         bool isComparable = link.Worker is not null && heartbeats.Experiments.Own is not null;
         if (heartbeats.Receiver.Admit(link) is { } otherRun)
             return otherRun;
-        if (RunHeader.Of(link).Fingerprint != model.Layout.Fingerprint)
+        if (SenderHeader.Of(link).Fingerprint != model.Layout.Fingerprint)
             return RefusalReason.OtherModel;
 
         // If workers find each other at run time, an unknown sender soon becomes a peer.
@@ -158,7 +158,7 @@ internal sealed class RequestHandler(
     {
         if (Ping.Read(link).EndsDownload)
             model?.Server.Pinned.Release(link.Peer);
-        return link.AnswerAsync(new Pong(history.Info));
+        return link.AnswerAsync(new Pong(ledgers.Info));
     }
 
     private ValueTask AnswerStatusAsync(Link link)

@@ -19,7 +19,7 @@ namespace Dpwa.Hosting;
 /// no exception of its own.
 /// </remarks>
 internal sealed class RescueCheckpoint(
-    WorkerContext context, Heartbeats heartbeats, Replica replica, RunEntry entry, WorkerStart start, IParameterSet model)
+    WorkerContext context, Heartbeats heartbeats, Replica replica, Handover handover, WorkerStart start, IParameterSet model)
 {
     private readonly DpwaOptions _options = context.Options;
 
@@ -64,12 +64,12 @@ internal sealed class RescueCheckpoint(
         try
         {
             using var file = new CheckpointFile(File);
-            CheckpointState state = WorkerMetadata.Read(file);
+            CheckpointState state = CheckpointCodec.FromMetadata(file);
             model.Load();
             file.Load([.. LiveTensor.Of(model)]);
             model.Store();
-            RunCheckpoint.Import(state, replica.History, entry);
-            heartbeats.History.AwaitRestored();
+            CheckpointCodec.Import(state, replica.Ledgers, handover);
+            heartbeats.Lifetime.AwaitRestored();
             context.Log.ResumesAfterCutOff(Path.GetFullPath(File));
         }
         catch (DpwaCheckpointException e)
@@ -107,8 +107,8 @@ internal sealed class RescueCheckpoint(
             return "Its model was not saved.";
         try
         {
-            CheckpointState state = RunCheckpoint.Capture(replica.History, entry).Value;
-            CheckpointFile.Write(path, LiveTensor.Staged(model), WorkerMetadata.Of(state), mode: DurableFile.OwnerOnly);
+            CheckpointState state = CheckpointCodec.Capture(replica.Ledgers, handover).Value;
+            CheckpointFile.Write(path, LiveTensor.Staged(model), CheckpointCodec.ToMetadata(state), mode: DurableFile.OwnerOnly);
             return $"Its model is saved in {Path.GetFullPath(path)}.";
         }
         catch (DpwaCheckpointException e)

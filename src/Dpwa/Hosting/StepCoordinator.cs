@@ -18,7 +18,7 @@ namespace Dpwa.Hosting;
 /// followed by <see cref="EndStepAsync"/>. The <see cref="Join"/> comes before the first, and the <see cref="Merge"/> after the last.
 /// </remarks>
 internal sealed class StepCoordinator(
-    WorkerContext context, Heartbeats heartbeats, RunSessions sessions, TrainingStart start, IMethod method, Replica replica,
+    WorkerContext context, Heartbeats heartbeats, SessionSequence sessions, TrainingStart start, IMethod method, Replica replica,
     LiveModel live, SnapshotServer server, TrainingLoop loop) : IDisposable
 {
     private bool _isWaiting;
@@ -47,7 +47,7 @@ internal sealed class StepCoordinator(
         TimeSpan began = context.Now;
         start.Record(hasStepped: false);
         sessions.BeginNextIfEnded();
-        RunSession session = sessions.Current;
+        TrainingSession session = sessions.Current;
         session.Watch.Begin();
         session.Watch.Check();
         session.LastSaver = null;

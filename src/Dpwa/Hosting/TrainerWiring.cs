@@ -10,19 +10,19 @@ namespace Dpwa.Hosting;
 /// <summary>Wires the training thread's side of a worker whose model is known. It decides nothing.</summary>
 internal sealed class TrainerWiring(WorkerParts worker)
 {
-    private readonly ModelParts _model = worker.Model!;
+    private readonly BoundParts _model = worker.Model!;
     private readonly MethodParts _parts = worker.Model!.Parts;
 
-    private RunAdmission Admission => field ??= new(_parts.Context, _parts.Heartbeats, _parts.History, _parts.Entry);
+    private CompatibilityCheck Compatibility => field ??= new(_parts.Context, _parts.Heartbeats, _parts.Ledgers, _parts.Handover);
 
     public StepCoordinator CreateSteps()
     {
         WorkerContext context = _parts.Context;
-        RunSessions sessions = worker.Sessions;
+        SessionSequence sessions = worker.Sessions;
         IMethod method = _model.Method;
-        var start = new TrainingStart(sessions, _parts.Replica, _parts.Live, _parts.Hashes, worker.Entry.Experiment, worker.Start);
+        var start = new TrainingStart(sessions, _parts.Replica, _parts.Live, _parts.Hashes, worker.Handover.Experiment, worker.Start);
         var join = new JoinCoordinator(
-            context, sessions, worker.Tasks, start, method, _parts.Live, worker.Rejections, worker.Entry, Admission, CreateProbe(),
+            context, sessions, worker.Tasks, start, method, _parts.Live, worker.Rejections, worker.Handover, Compatibility, CreateProbe(),
             CreateJoin);
         var merge = new MergeCoordinator(
             context, sessions, worker.Tasks, start, method, _parts.Replica, _parts.Live, _parts.Policies, _parts.Results, worker.Loop,
@@ -46,9 +46,9 @@ internal sealed class TrainerWiring(WorkerParts worker)
     {
         WorkerContext context = _parts.Context;
         CopyModel copy = method?.Copy ?? _parts.Transfer.CopyAsync;
-        var copier = new JoinCopier(context, _parts.Transport, _parts.History, _parts.Decisions, _parts.Entry, Admission, copy);
+        var copier = new JoinCopier(context, _parts.Transport, _parts.Ledgers, _parts.Decisions, _parts.Handover, Compatibility, copy);
         return new LateJoin(
-            context, _parts.Transport, _parts.Heartbeats, _parts.Comparison, _parts.History, _parts.Entry, Admission, copier)
+            context, _parts.Transport, _parts.Heartbeats, _parts.Comparison, _parts.Ledgers, _parts.Handover, Compatibility, copier)
         {
             Saver = saver,
             RelayHasModel = worker.RelayHasModel,
@@ -58,33 +58,33 @@ internal sealed class TrainerWiring(WorkerParts worker)
     }
 
     private RelayCatchUp CreateCatchUp(RendezvousSessions relays) =>
-        new(_parts.Context, _parts.Transport, _parts.Heartbeats, _parts.History, _parts.Comparison, _parts.Policies, Admission, relays);
+        new(_parts.Context, _parts.Transport, _parts.Heartbeats, _parts.Ledgers, _parts.Comparison, _parts.Policies, Compatibility, relays);
 
     private WorkerState.Merging CreateMerging(EndRequest request)
     {
         WorkerContext context = _parts.Context;
         Heartbeats heartbeats = _parts.Heartbeats;
-        RunSession session = worker.Sessions.Current;
+        TrainingSession session = worker.Sessions.Current;
         var members = new MergeMembers(heartbeats, request);
         var own = new OwnContribution(_parts.Replica, _parts.Policies, _model.Method.Residual);
         var judge = new ProfileJudge(context, members, _parts.Replica, _parts.Comparison, _parts.Decisions);
         var average = new FinalAverage(context, _parts.Transport, heartbeats, members, _parts.Replica, _parts.Transfer, judge, own);
         var download = new FinalDownload(context, _parts.Transport, heartbeats, members, _parts.Transfer, _parts.Comparison);
-        var end = new RunEnd(context, heartbeats, session.Watch, _parts.History, _model.Method, own, average, download, members);
-        var report = new EndReport(context, heartbeats, _parts.History, _parts.Policies, worker.Loop, session.Data, end);
+        var end = new EndProtocol(context, heartbeats, session.Watch, _parts.Ledgers, _model.Method, own, average, download, members);
+        var report = new EndReport(context, heartbeats, _parts.Ledgers, _parts.Policies, worker.Loop, session.Data, end);
         return new WorkerState.Merging(end, report);
     }
 
-    private EndedRun CreateEndedRun(WorkerState.Merging merge, bool endsRun)
+    private PostMergeDuties CreateEndedRun(WorkerState.Merging merge, bool endsRun)
     {
         // The final model has no initial values in common with a peer's.
         _parts.Hashes.Initial = [];
         var offer = new FinalOffer(_parts.Context, _parts.Heartbeats, _parts.Replica, _parts.Live, _parts.Server, worker.Relays);
-        return new EndedRun(
+        return new PostMergeDuties(
             _parts.Context, _parts.Heartbeats, worker.Start, worker.Waiter, worker.Watch, merge.End, merge.Report, offer, CreateRescue(),
             endsRun);
     }
 
     private RescueCheckpoint CreateRescue() =>
-        new(_parts.Context, _parts.Heartbeats, _parts.Replica, _parts.Entry, worker.Start, _parts.Live.Parameters);
+        new(_parts.Context, _parts.Heartbeats, _parts.Replica, _parts.Handover, worker.Start, _parts.Live.Parameters);
 }

@@ -8,7 +8,7 @@ namespace Dpwa.Hosting;
 
 /// <summary>Records the weights and the experiment with which a worker begins, once, at whichever call comes first.</summary>
 internal sealed class TrainingStart(
-    RunSessions sessions, Replica replica, LiveModel live, PieceHashes pieces, ExperimentCheck experiment, WorkerStart circumstances)
+    SessionSequence sessions, Replica replica, LiveModel live, PieceHashes pieces, ExperimentCheck experiment, WorkerStart circumstances)
 {
     /// <summary>The hash of the weights when the program last set them before the first step; 0 if it has not said so.</summary>
     private uint _hashAtCreation;
@@ -26,13 +26,13 @@ internal sealed class TrainingStart(
             return;
         IsRecorded = true;
         experiment.Declare();
-        if (replica.History.Step > 0)
+        if (replica.Ledgers.Step > 0)
             return;
 
         ulong[] hashes = hasStepped ? [] : live.Hashes();
         uint first = hasStepped ? _hashAtCreation : PieceHashes.OfParameters(replica.Layout, hashes);
         uint created = _hashAtCreation == 0 ? first : _hashAtCreation;
-        replica.History.Begin(new InitialWeights(created, first), isFirstWorker: circumstances.Shard.Rank == 0);
+        replica.Ledgers.Begin(new InitialWeights(created, first), isFirstWorker: circumstances.Shard.Rank == 0);
         pieces.Initial = hashes;
         sessions.Current.LastSaver = circumstances.LastSaver;
     }

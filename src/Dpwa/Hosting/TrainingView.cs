@@ -12,7 +12,7 @@ internal sealed class TrainingView(WorkerRuntime runtime)
     public int WorldSize => _parts.Start.Shard.WorldSize;
 
     /// <inheritdoc cref="DpwaConnection.Clock"/>
-    public double Clock => _parts.History.Version.Clock;
+    public double Clock => _parts.Ledgers.Version.Clock;
 
     /// <summary>The progress of the run, from 0 to 1; null without a plan.</summary>
     public double? Progress => _parts.Loop.Progress.Fraction;

@@ -16,7 +16,7 @@ namespace Dpwa.Hosting;
 /// The worker has the world size of the planned run, so the method, the accumulation and the plan are the real ones. But it cannot
 /// reach its peers, and never becomes the main process, so the frameworks write no checkpoints and open no trackers.
 /// </remarks>
-internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func<ModelParts> model, StateStore folder)
+internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func<BoundParts> model, StateStore folder)
 {
     private readonly TrialSteps _steps = new();
     private long _samples;

@@ -78,8 +78,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         _guard = new CallGuard(release: () => _runtime.Steps?.Dispose());
         _block = _parts.Waiter.Block;
         View = new TrainingView(_runtime);
-        Program = new ProgramState(_parts.Entry, _parts.Heartbeats, _parts.Sessions, () => _parts.Model!.Supply);
-        Checkpoints = new WorkerCheckpoints(_parts.Heartbeats, _parts.History, _parts.Entry, _guard);
+        Program = new ProgramState(_parts.Handover, _parts.Heartbeats, _parts.Sessions, () => _parts.Model!.Supply);
+        Checkpoints = new WorkerCheckpoints(_parts.Heartbeats, _parts.Ledgers, _parts.Handover, _guard);
     }
 
     /// <summary>What this worker knows about the run now.</summary>
@@ -110,9 +110,9 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     /// <summary>The steps of the method. The model must be known.</summary>
     private StepCoordinator Steps => _runtime.Steps!;
 
-    private RunSession Session => _parts.Sessions.Current;
+    private TrainingSession Session => _parts.Sessions.Current;
 
-    private EndedRun? Ended => Session.Ended;
+    private PostMergeDuties? Ended => Session.Ended;
 
     private TimeProvider Time => _parts.Waiter.Time;
 
@@ -261,7 +261,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             IsMain = View.IsMain,
             StandsIn = _parts.Sessions.Role.IsTemporary,
             RelativeSize = View.RelativeSize,
-            HasSchedules = _parts.Entry.HasSchedules,
+            HasSchedules = _parts.Handover.HasSchedules,
         };
     }
 
@@ -341,7 +341,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         if (result is null)
             return null;
 
-        EndedRun ended = Ended!;
+        PostMergeDuties ended = Ended!;
         if (ended.End.CutOffFrom is [_, ..] peers)
             throw Steps.Rescue.Save(peers);
         result.TakeFinalModel = () => TryTakeFinalModel(Timeout.InfiniteTimeSpan);
@@ -358,13 +358,13 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         return isDone;
     }
 
-    /// <inheritdoc cref="EndedRun.KeepFinalModel"/>
+    /// <inheritdoc cref="PostMergeDuties.KeepFinalModel"/>
     public void KeepFinalModel() => KeepFinalModel(Ended);
 
-    /// <inheritdoc cref="EndedRun.ReleaseStandbys"/>
+    /// <inheritdoc cref="PostMergeDuties.ReleaseStandbys"/>
     public void ReleaseStandbys(bool trainsAgain) => Ended?.ReleaseStandbys(trainsAgain);
 
-    /// <inheritdoc cref="EndedRun.LingerAsync"/>
+    /// <inheritdoc cref="PostMergeDuties.LingerAsync"/>
     /// <remarks>Closing the worker does this too, unless the caller has tried it and given up.</remarks>
     public bool TryLinger(TimeSpan limit) => Ended is not { } ended || ResultOf(ended.LingerAsync(_block, limit));
 
@@ -467,7 +467,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         return result;
     }
 
-    private void KeepFinalModel(EndedRun? ended)
+    private void KeepFinalModel(PostMergeDuties? ended)
     {
         try
         {

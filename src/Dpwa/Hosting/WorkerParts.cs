@@ -27,20 +27,20 @@ internal sealed class WorkerParts
         Start = start;
         Waiter = waiter;
         bool hasRank = start.Shard.WorldSize > 1 || endpoint.IsAlone;
-        History = new(Ledger.CounterOf(hasRank ? start.Shard.Rank : null, endpoint.Id));
+        Ledgers = new(Ledger.CounterOf(hasRank ? start.Shard.Rank : null, endpoint.Id));
         Heartbeats = new(
             endpoint, start.Shard.Rank, start.RunNumber, start.IsReturning, start.Host,
             isStarting: peer => start.Launcher?.HasMark(peer, WorkerMark.Preparing) is true);
-        Heartbeats.History.Backdate(start.Uptime);
+        Heartbeats.Lifetime.Backdate(start.Uptime);
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
-        Sessions = new(endpoint, Heartbeats, History, start.Store);
+        Sessions = new(endpoint, Heartbeats, Ledgers, start.Store);
         Tasks = new(endpoint, waiter);
-        Entry = new(endpoint, transport: endpoint, Heartbeats, History, () => Sessions.Current.Data)
+        Handover = new(endpoint, transport: endpoint, Heartbeats, Ledgers, () => Sessions.Current.Data)
         {
             LatestTraining = start.Program?.LatestBeforeRestart ?? 0,
         };
-        Rejections = new(endpoint, transport: endpoint, Heartbeats, History);
-        Loop = new(endpoint, Heartbeats, History, start.Shard) { Processors = start.Processors };
+        Rejections = new(endpoint, transport: endpoint, Heartbeats, Ledgers);
+        Loop = new(endpoint, Heartbeats, Ledgers, start.Shard) { Processors = start.Processors };
         if (endpoint.Options.HasToken)
         {
             Relays = new(endpoint, Addresses!, Heartbeats, () => Model?.Supply.Offer ?? default);
@@ -54,7 +54,7 @@ internal sealed class WorkerParts
             endpoint.Dialer.OnlyRoute = TrialWorker.RefuseConnection;
         }
 
-        _handler = new(endpoint, Heartbeats, History, Addresses, Rejections, Sessions);
+        _handler = new(endpoint, Heartbeats, Ledgers, Addresses, Rejections, Sessions);
         endpoint.Owner = _handler;
         endpoint.Dialer.ThroughPeerRelay = _handler.PeerRelay.TryConnectAsync;
     }
@@ -66,7 +66,7 @@ internal sealed class WorkerParts
     /// <summary>Lets the training thread wait for the other parts.</summary>
     public IWaiter Waiter { get; }
 
-    public ReplicaHistory History { get; }
+    public ReplicaLedgers Ledgers { get; }
 
     public Heartbeats Heartbeats { get; }
 
@@ -76,14 +76,14 @@ internal sealed class WorkerParts
     /// <summary>The addresses of the token; null without one.</summary>
     public RendezvousSessions? Relays { get; }
 
-    public RunSessions Sessions { get; }
+    public SessionSequence Sessions { get; }
 
     public TrainerTasks Tasks { get; }
 
-    public RunEntry Entry { get; }
+    public Handover Handover { get; }
 
     /// <summary>The watch of the current session.</summary>
-    public RunWatch Watch => Sessions.Current.Watch;
+    public EndWatch Watch => Sessions.Current.Watch;
 
     public RejectionWatch Rejections { get; }
 
@@ -93,7 +93,7 @@ internal sealed class WorkerParts
     public TrialWorker? Trial { get; }
 
     /// <summary>The parts that need the layout of the model; null until it is known.</summary>
-    public ModelParts? Model { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+    public BoundParts? Model { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>The layout of the model; null until it is known.</summary>
     public ParameterLayout? Layout => Model?.Parts.Replica.Layout;
@@ -115,19 +115,19 @@ internal sealed class WorkerParts
     }
 
     /// <summary>Sets the live model, once, and the memory for its snapshots if other processes should read them.</summary>
-    public ModelParts Bind(IParameterSet model, ISlotMemory? memory)
+    public BoundParts Bind(IParameterSet model, ISlotMemory? memory)
     {
         Endpoint.PayloadBytes = model.Layout.PayloadLength;
-        Heartbeats.Identity.Fingerprint = model.Layout.Fingerprint;
+        Heartbeats.OwnHeader.Fingerprint = model.Layout.Fingerprint;
 
-        var parts = new MethodParts(Endpoint, transport: Endpoint, Heartbeats, History, model, memory, Start.IsRejoining)
+        var parts = new MethodParts(Endpoint, transport: Endpoint, Heartbeats, Ledgers, model, memory, Start.IsRejoining)
         {
-            Entry = Entry,
+            Handover = Handover,
             Beta1Phase = () => Loop.Scaling.Beta1Phase,
             ExchangeEnded = Waiter.Changed,
             CreateStreams = CreateStreams,
         };
-        var modelParts = new ModelParts(parts, Sessions);
+        var modelParts = new BoundParts(parts, Sessions);
         Model = modelParts;
         _handler.Model = new ServedModel(model.Layout, modelParts.Method, parts.Server, modelParts.Supply);
         return modelParts;
@@ -135,7 +135,7 @@ internal sealed class WorkerParts
 
     /// <summary>The simulator's bare workers have no program, and so no use for these.</summary>
     public JoinRefusals CreateRefusals() =>
-        new(Endpoint, Heartbeats, History, Sessions, Entry, Rejections) { Start = Start, Relays = Relays, Explain = Explain };
+        new(Endpoint, Heartbeats, Ledgers, Sessions, Handover, Rejections) { Start = Start, Relays = Relays, Explain = Explain };
 
     /// <summary>Returns true if a relay is known to keep a model of this run; otherwise, false.</summary>
     public bool RelayHasModel() =>
@@ -164,6 +164,6 @@ internal sealed class WorkerParts
     private StreamMesh CreateStreams(StreamOwner owner)
     {
         bool usesRelay = Relays is not null && owner.Method == GossipMethods.Sparse;
-        return new StreamMesh(Endpoint, owner, usesRelay ? new RelayedPeers(Endpoint, new RunCheck(Heartbeats)) : null);
+        return new StreamMesh(Endpoint, owner, usesRelay ? new RelayedPeers(Endpoint, new HeaderCheck(Heartbeats)) : null);
     }
 }

@@ -79,8 +79,8 @@ internal sealed class WorkerQuery : IWorkerQuery
     /// details.</exception>
     public async Task<ulong> GreetAsync(CancellationToken ct = default)
     {
-        (ulong sender, Greeting greeting, RunHeader header) = await AskAsync(
-            Greeting.Request, static (link, _) => (link.Message.Sender, Greeting.Read(link), RunHeader.Of(link)), maxBody: 0, ct)
+        (ulong sender, Greeting greeting, SenderHeader header) = await AskAsync(
+            Greeting.Request, static (link, _) => (link.Message.Sender, Greeting.Read(link), SenderHeader.Of(link)), maxBody: 0, ct)
             .ConfigureAwait(false);
         if (sender == _worker.Id)
             return header.Fingerprint;
@@ -105,8 +105,8 @@ internal sealed class WorkerQuery : IWorkerQuery
     /// <exception cref="TransportException">No relay answers; the failure has the details.</exception>
     public Task<Schema.RunList> ListRunsAsync(CancellationToken ct = default) => AskAsync(
         new RawMessage(MessageType.RunsRequest),
-        static (call, body) => call.ReadBody(body, Schema.RunList.Parser, RunLister.Checked),
-        RunLister.MaxBytes, ct);
+        static (call, body) => call.ReadBody(body, Schema.RunList.Parser, RelayCatalog.Checked),
+        RelayCatalog.MaxBytes, ct);
 
     /// <summary>Asks whoever listens at the address for the machines of the run.</summary>
     /// <exception cref="TransportException">No member of the run answers; the failure has the details.</exception>

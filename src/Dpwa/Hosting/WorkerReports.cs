@@ -56,7 +56,7 @@ internal static class WorkerReports
     /// <summary>The environment variable that is 1 in the worker that starts the run, and 0 in all others.</summary>
     public const string StartsRunVariable = "DPWA_STARTS_RUN";
 
-    /// <summary>The environment variable with the <see cref="Ranks.RankAnswer.RunId"/>, if a relay keeps the run.</summary>
+    /// <summary>The environment variable with the <see cref="Ranks.RankAnswer.Generation"/>, if a relay keeps the run.</summary>
     public const string KeptRunVariable = "DPWA_KEPT_RUN";
 
     private const string Summaries = "summaries";

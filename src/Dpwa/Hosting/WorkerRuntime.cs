@@ -116,7 +116,7 @@ internal sealed class WorkerRuntime
     {
         _sendsWithoutWait = 0;
         DpwaMeter.Updated(_self.Name, result);
-        StepHistory.Waited(result, loss, Parts.History.Step);
+        StepHistory.Waited(result, loss, Parts.Ledgers.Step);
     }
 
     /// <summary>
@@ -160,13 +160,13 @@ internal sealed class WorkerRuntime
             Started = _started,
             Now = _options.TimeProvider.GetUtcNow(),
             Phase = Phase,
-            Clock = Parts.History.Version.Clock,
-            Step = Parts.History.Step,
+            Clock = Parts.Ledgers.Version.Clock,
+            Step = Parts.Ledgers.Step,
             BytesSent = _endpoint.Upload.Bytes,
             Fingerprint = Parts.Layout?.Fingerprint ?? 0,
             Elements = Parts.Layout?.Elements ?? 0,
             SnapshotBytes = newest?.Length ?? 0,
-            PublishedStep = newest is { IsAnchor: true } ? Parts.History.Step : (long?)newest?.Step,
+            PublishedStep = newest is { IsAnchor: true } ? Parts.Ledgers.Step : (long?)newest?.Step,
             DuplicateNames = _endpoint.DuplicateNames(),
             Peers = Peers,
             Decisions = Parts.Model is { } model ? model.Method.Describe(model.Parts.Decisions.Status()) : new(),

@@ -3,7 +3,7 @@ using Dpwa.Join;
 
 namespace Dpwa.Hosting;
 
-/// <summary>The state of a worker in one <see cref="RunSession"/>. Each state holds what exists only in it.</summary>
+/// <summary>The state of a worker in one <see cref="TrainingSession"/>. Each state holds what exists only in it.</summary>
 /// <remarks>
 /// <code>
 /// Starting → Probing → Joining → Starting → Training → Merging → Ended
@@ -22,10 +22,10 @@ internal abstract record WorkerState
     };
 
     /// <summary>The final merge; null before the last step.</summary>
-    public RunEnd? RunEnd => this switch
+    public EndProtocol? Protocol => this switch
     {
         Merging merging => merging.End,
-        Ended ended => ended.Run.End,
+        Ended ended => ended.Duties.End,
         _ => null,
     };
 
@@ -41,14 +41,14 @@ internal abstract record WorkerState
     public sealed record Training : WorkerState;
 
     /// <summary>The worker has taken its last step, and waits for the final model.</summary>
-    public sealed record Merging(RunEnd End, EndReport Report) : WorkerState
+    public sealed record Merging(EndProtocol End, EndReport Report) : WorkerState
     {
         /// <summary>The background work of the merge.</summary>
         public Task Work { get; init; } = Task.CompletedTask;
     }
 
     /// <summary>The program has the result of the final merge.</summary>
-    public sealed record Ended(EndedRun Run) : WorkerState
+    public sealed record Ended(PostMergeDuties Duties) : WorkerState
     {
         /// <summary>The download of the final model by a worker that had kept its own weights; otherwise, null.</summary>
         public Task? Download { get; init; }

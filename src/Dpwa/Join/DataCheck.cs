@@ -18,7 +18,7 @@ namespace Dpwa.Join;
 /// because of <see cref="IsNewTo"/>. The list of data sets is replaced under a lock and never changed in place, so
 /// readers need no lock.
 /// </remarks>
-internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, ReplicaHistory history)
+internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, ReplicaLedgers ledgers)
 {
     private readonly Lock _lock = new();
     private volatile StableHash[] _datasets = [];
@@ -66,7 +66,7 @@ internal sealed class DataCheck(WorkerContext context, Heartbeats heartbeats, Re
     public void Compare(MembershipSnapshot members)
     {
         // A worker that has come only to save the final model trains on nothing.
-        if (history.Final is not null)
+        if (ledgers.Final is not null)
             return;
 
         // Workers whose data Dpwa divides may begin with the same batch, before they have heard of each other.

@@ -15,8 +15,8 @@ internal delegate ValueTask<Response<ModelInfo>> CopyModel(PeerRecord peer, Down
 
 /// <summary>Copies the model of one source for a <see cref="LateJoin"/>, and makes this worker continue that source's run.</summary>
 internal sealed class JoinCopier(
-    WorkerContext context, ITransport transport, ReplicaHistory history, DecisionLog decisions, RunEntry entry, RunAdmission admission,
-    CopyModel copy)
+    WorkerContext context, ITransport transport, ReplicaLedgers ledgers, DecisionLog decisions, Handover handover,
+    CompatibilityCheck compatibility, CopyModel copy)
 {
     /// <summary>The manifest of the live run that the <see cref="PeerProbe"/> has found, if any.</summary>
     public Manifest? LiveRun { get; set; }
@@ -35,7 +35,7 @@ internal sealed class JoinCopier(
         if (peer is null)
             return new Response<BootstrapResult>(new Failure(FailureKind.Leaving, "the peer has been removed"));
 
-        ModelInfo own = history.Info;
+        ModelInfo own = ledgers.Info;
         var request = new DownloadRequest("to join the run", FetchPurpose.Copy)
         {
             IsUnconditional = saver is not null,
@@ -45,14 +45,14 @@ internal sealed class JoinCopier(
         if (failure.Exists)
             return new Response<BootstrapResult>(failure);
 
-        history.JoinedLate((long)model.Step);
+        ledgers.JoinedLate((long)model.Step);
         Manifest? orphan = source.Manifest is { IsOrphaned: true } ? source.Manifest : null;
         Manifest? manifest = orphan ?? await FetchLiveManifestAsync(peer).ConfigureAwait(false);
         if (manifest is not null)
         {
-            if (admission.Admit(manifest) is Compatibility.Refused(string reason))
+            if (compatibility.Admit(manifest) is Compatibility.Refused(string reason))
                 return new Response<BootstrapResult>(Failure: default, new BootstrapResult { Refusal = reason });
-            entry.Apply(manifest.Run, isLive: orphan is null);
+            handover.Apply(manifest.Run, isLive: orphan is null);
         }
 
         LogCopy(peer, orphan, saver, own, model);
@@ -66,12 +66,12 @@ internal sealed class JoinCopier(
 
     /// <summary>Returns true if the relay's weights are newer than its last whole copy, which alone refreshes moving averages.</summary>
     private static bool IsUpdatedByPackets(in ModelInfo model, Manifest manifest) =>
-        Reconciler.IsStepsAhead(ModelProgress.Of(model), manifest.Offer.Progress);
+        Reconciler.IsStepsAhead(ProgressKey.Of(model), manifest.Offer.Progress);
 
     /// <summary>Fetches the manifest again if it is needed, because a live run has moved on during the download.</summary>
     private async ValueTask<Manifest?> FetchLiveManifestAsync(PeerRecord peer)
     {
-        if (!entry.NeedsDescription)
+        if (!handover.NeedsDescription)
             return LiveRun;
         (_, Manifest? current) = await Manifest.FetchAsync(transport, peer).ConfigureAwait(false);
         return current ?? LiveRun;
@@ -79,20 +79,20 @@ internal sealed class JoinCopier(
 
     private void LogCopy(PeerRecord peer, Manifest? orphan, string? saver, in ModelInfo own, in ModelInfo source)
     {
-        bool hasCheckpoint = entry.Experiment.HasCheckpoint;
+        bool hasCheckpoint = handover.Experiment.HasCheckpoint;
         bool relayWins = hasCheckpoint && context.Peers.IsRelay(peer.Id);
-        RollbackCheck rollback = entry.Rollback;
+        RollbackCheck rollback = handover.Rollback;
         bool mayUndoRollback = hasCheckpoint && saver is null && (!rollback.HasCompared || rollback.IsUndoneBy(rollback.Origin));
         string advice = hasCheckpoint && !mayUndoRollback ? $" {RollbackCheck.Remedy}." : "";
         string optimizer = own.Step > 0 ? "keeps the state of its older checkpoint" : "starts anew";
         if (orphan is { Offer.IsFinal: true })
             context.Log.FinishesFromRelay(advice);
         else if (orphan is not null)
-            context.Log.ResumesFromRelay(history.ContainedSteps, optimizer, advice);
+            context.Log.ResumesFromRelay(ledgers.ContainedSteps, optimizer, advice);
         else if (saver is not null)
             context.Log.StartsFromPeer(saver);
         else if (relayWins)
-            context.Log.RelayOverrulesCheckpoint(history.ContainedSteps, advice);
+            context.Log.RelayOverrulesCheckpoint(ledgers.ContainedSteps, advice);
         else
             decisions.Met(ExchangeAction.Adopt, own, source);
 

@@ -80,7 +80,7 @@ internal static class JoinRules
 
     private static JoinStep? WithPeers(JoiningWorker own, JoinSource[] peers, TimeSpan idle)
     {
-        JoinSource? best = peers.Where(peer => peer.Model is not null).MaxBy(peer => ModelProgress.Of(peer.Model!.Value));
+        JoinSource? best = peers.Where(peer => peer.Model is not null).MaxBy(peer => ProgressKey.Of(peer.Model!.Value));
         bool isWorthCopy = best is not null && IsWorthCopy(own, best);
         JoinSource? retry = peers.FirstOrDefault(peer => MayRetry(own, peer));
         if (!isWorthCopy && retry is null)
@@ -136,5 +136,5 @@ internal static class JoinRules
         _ => false,
     };
 
-    private static bool IsAhead(in ModelInfo model, in ModelInfo own) => ModelProgress.Of(model).IsAheadOf(ModelProgress.Of(own));
+    private static bool IsAhead(in ModelInfo model, in ModelInfo own) => ProgressKey.Of(model).IsAheadOf(ProgressKey.Of(own));
 }

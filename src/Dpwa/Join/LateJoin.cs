@@ -13,8 +13,8 @@ namespace Dpwa.Join;
 /// <summary>Gives a worker the model of a run that is already in progress, before its first step.</summary>
 /// <remarks>It is one loop, which carries out the steps that the <see cref="JoinRules"/> choose. Each instance runs once.</remarks>
 internal sealed class LateJoin(
-    WorkerContext context, ITransport transport, Heartbeats heartbeats, ModelComparison comparison, ReplicaHistory history,
-    RunEntry entry, RunAdmission admission, JoinCopier copier)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, PeerComparison comparison, ReplicaLedgers ledgers,
+    Handover handover, CompatibilityCheck compatibility, JoinCopier copier)
 {
     private readonly List<JoinSource> _sources = [];
     private readonly TimeSpan _beganAt = context.Now;
@@ -44,7 +44,7 @@ internal sealed class LateJoin(
             return new BootstrapResult { Refusal = refusal };
 
         AddSources(probe);
-        bool isPeerAhead = JoinRules.IsAnyAhead(history.Info, _sources);
+        bool isPeerAhead = JoinRules.IsAnyAhead(ledgers.Info, _sources);
         copier.RestartTimeout();
         while (!context.IsClosing)
         {
@@ -83,15 +83,15 @@ internal sealed class LateJoin(
     private string? EnterRunOf(ProbeResult probe)
     {
         // The fingerprints of a loaded checkpoint define the experiment, until those of the run replace them.
-        entry.Experiment.Accept(entry.Experiment.Restored, isLive: false);
+        handover.Experiment.Accept(handover.Experiment.Restored, isLive: false);
         if (probe.Found is not { } found)
             return null;
 
-        Compatibility verdict = admission.Admit(found, isFurthest: true);
+        Compatibility verdict = compatibility.Admit(found, isFurthest: true);
         if (verdict is Compatibility.Fits && !found.IsOrphaned)
         {
             // This worker takes over the counts and the history of a live run even if it copies no model.
-            entry.Apply(found.Run, isLive: true, hasWeights: false);
+            handover.Apply(found.Run, isLive: true, hasWeights: false);
             copier.LiveRun = found;
         }
 
@@ -107,7 +107,7 @@ internal sealed class LateJoin(
         _sources.Add(new JoinSource(SourceKind.Relay, Relay.Id));
     }
 
-    private JoiningWorker Describe(TimeSpan timeout, bool isOptional) => new(history.Info, comparison.Situation, timeout, isOptional)
+    private JoiningWorker Describe(TimeSpan timeout, bool isOptional) => new(ledgers.Info, comparison.Situation, timeout, isOptional)
     {
         PlannedSteps = PlannedSteps,
         Elapsed = context.Now - _beganAt,
@@ -159,21 +159,21 @@ internal sealed class LateJoin(
             return source with { Refusal = Manifest.WhyWeightsOnly };
 
         // The run of live workers is entered with a copy, because their manifests are newer than the relay's.
-        Compatibility verdict = manifest.IsOrphaned ? admission.Admit(manifest) : admission.Check(manifest);
+        Compatibility verdict = manifest.IsOrphaned ? compatibility.Admit(manifest) : compatibility.Check(manifest);
         if (verdict is Compatibility.Unrelated(string why))
             return source.Failed(new Failure(FailureKind.NothingNewer, $"the relay's model {why}"));
         if (verdict is Compatibility.Refused(string reason))
             return source with { Refusal = reason };
 
-        heartbeats.Identity.SkipTo(manifest.Offer.Run);
+        heartbeats.OwnHeader.SkipTo(manifest.Offer.Run);
         source = WithResponse(source, await new Ping().SendAsync(transport, relay).ConfigureAwait(false));
         if (source.Model is not { } model)
             return source;
         return source with
         {
             Manifest = manifest,
-            BeganFromOwnCheckpoint = entry.Rollback.HasLoaded(manifest.Run.Origin),
-            Refusal = isPeerAhead ? null : admission.RollbackRefusal(manifest, model, comparison.Situation),
+            BeganFromOwnCheckpoint = handover.Rollback.HasLoaded(manifest.Run.Origin),
+            Refusal = isPeerAhead ? null : compatibility.RollbackRefusal(manifest, model, comparison.Situation),
         };
     }
 
@@ -203,8 +203,8 @@ internal sealed class LateJoin(
     {
         // The run's earlier workers are known to be gone. Waiting for those with lower ranks would cost checkpoints.
         if (_sources.Any(source => source.Manifest is { IsOrphaned: true, Offer.IsFinal: false }))
-            heartbeats.History.ForgetRestored();
-        entry.Rollback.End(isFurthest);
+            heartbeats.Lifetime.ForgetRestored();
+        handover.Rollback.End(isFurthest);
         return result;
     }
 

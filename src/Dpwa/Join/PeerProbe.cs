@@ -43,7 +43,7 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
 
     /// <summary>Finds out how far the peers have trained, and which run they or the relay have.</summary>
     /// <param name="timeout">The time to wait for the first addresses.</param>
-    /// <param name="needsDescription">See <see cref="RunEntry.NeedsDescription"/>.</param>
+    /// <param name="needsDescription">See <see cref="Handover.NeedsDescription"/>.</param>
     public async Task<ProbeResult> RunAsync(TimeSpan timeout, bool needsDescription)
     {
         TimeSpan deadline = context.Now + timeout;
@@ -125,7 +125,7 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
         Task<ProbedPeer>[] pings = [.. ids.Select(PingAsync)];
         foreach (Task<ProbedPeer> ping in pings)
             peers.Add(await ping.ConfigureAwait(false));
-        return [.. peers.OrderByDescending(peer => (peer.Pong.IsSuccess, ModelProgress.Of(peer.Pong.Value)))];
+        return [.. peers.OrderByDescending(peer => (peer.Pong.IsSuccess, ProgressKey.Of(peer.Pong.Value)))];
     }
 
     private async Task<ProbedPeer> PingAsync(ulong id)
@@ -149,7 +149,7 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
         if (found is null)
             return null;
 
-        RunHeader own = heartbeats.Header;
+        SenderHeader own = heartbeats.Header;
         if (!own.TrainsLike(found.Header) || own.ConflictWith(found.Header) is not null)
             return null;
         if (found.IsOrphaned)

@@ -16,8 +16,8 @@ namespace Dpwa.Join;
 /// source, and is found by the method's own exchanges.
 /// </remarks>
 internal sealed class RelayCatchUp(
-    WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaHistory history, ModelComparison comparison,
-    WorkerPolicies policies, RunAdmission admission, RendezvousSessions relays)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaLedgers ledgers, PeerComparison comparison,
+    WorkerPolicies policies, CompatibilityCheck compatibility, RendezvousSessions relays)
 {
     /// <summary>The pause before the relay is asked again. It is busy for a moment whenever it loads or replaces its model.</summary>
     private static readonly TimeSpan RetryPause = TimeSpan.FromSeconds(1);
@@ -39,7 +39,7 @@ internal sealed class RelayCatchUp(
             return;
 
         // Weights that the program has just loaded are kept apart from the relay's, as from those of peers.
-        if (Reconciler.CopiesRelay(history.KnownSteps, kept.Progress, comparison.Situation) && !policies.StateIn(history.Step).IsIsolated)
+        if (Reconciler.CopiesRelay(ledgers.KnownSteps, kept.Progress, comparison.Situation) && !policies.StateIn(ledgers.Step).IsIsolated)
             Begin(method);
     }
 
@@ -54,7 +54,7 @@ internal sealed class RelayCatchUp(
             (_, Manifest? manifest) = await Manifest.FetchAsync(transport, relay).ConfigureAwait(false);
             if (manifest is null)
                 NextAttemptAt = context.Now + RetryPause;
-            else if (admission.IsSameRun(manifest))
+            else if (compatibility.IsSameRun(manifest))
                 method.CatchUpFrom(relay);
         });
     }

@@ -18,7 +18,7 @@ internal readonly record struct CheckpointSource(ulong Scope, byte Training, int
 /// <param name="ContainedSteps">The steps that it contains.</param>
 internal sealed record FoundCheckpoint(string Name, CheckpointSource Source, long ContainedSteps)
 {
-    public ModelProgress Progress => ModelProgress.OfSteps(ContainedSteps);
+    public ProgressKey Progress => ProgressKey.OfSteps(ContainedSteps);
 }
 
 /// <summary>Recognizes a checkpoint that the user has chosen over a newer one, so that the relay's model does not overrule it.</summary>
@@ -37,7 +37,7 @@ internal sealed partial class RollbackCheck(WorkerContext context)
     private ulong _loadedId;
 
     /// <summary>The progress of the newest checkpoint that the user has passed over; null if there is none.</summary>
-    private ModelProgress? _newest;
+    private ProgressKey? _newest;
 
     /// <summary>Whether the loaded checkpoint was written in another cluster, or under another run name.</summary>
     private bool _isOfOtherRun;

@@ -11,7 +11,7 @@ namespace Dpwa.Membership;
 internal readonly record struct FinalId(uint Nonce, double Amount, int Workers, bool IsComplete)
 {
     /// <summary>The place of the model in the order, for example against one that a disconnected group has saved.</summary>
-    public ModelProgress Progress => new(IsComplete, Amount, Workers);
+    public ProgressKey Progress => new(IsComplete, Amount, Workers);
 
     public static FinalId From(Schema.FinalId? fields)
     {

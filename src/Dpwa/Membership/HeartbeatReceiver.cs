@@ -10,10 +10,10 @@ namespace Dpwa.Membership;
 internal sealed class HeartbeatReceiver(
     RpcEndpoint endpoint,
     SharedMembership shared,
-    RunIdentity identity,
+    OwnHeader ownHeader,
     PeerExperiments experiments,
     PeerLiveness liveness,
-    RunHistory history,
+    LifetimeCounts lifetime,
     HeartbeatPacing pacing,
     HeartbeatSender sender)
 {
@@ -43,7 +43,7 @@ internal sealed class HeartbeatReceiver(
             LogRejection(link, refusal.Value);
         if (link.Message.Type == MessageType.Heartbeat)
         {
-            byte[] reply = refusal is null ? sender.Encode(MessageType.HeartbeatReply) : ReplyToOtherRun(RunHeader.Of(link));
+            byte[] reply = refusal is null ? sender.Encode(MessageType.HeartbeatReply) : ReplyToOtherRun(SenderHeader.Of(link));
             link.SendHeartbeat(reply, expectsReply: false);
         }
 
@@ -59,16 +59,16 @@ internal sealed class HeartbeatReceiver(
     private RefusalReason? AdmitTo(MembershipTable table, Link link)
     {
         Envelope message = link.Message.Envelope;
-        var theirs = RunHeader.Of(link);
+        var theirs = SenderHeader.Of(link);
 
         // A sender that is not a peer can only read the model.
         RefusalReason? ofExperiment = link.Worker is null ? null : experiments.RefusalOf(message.Sender, theirs);
-        RefusalReason? refusal = identity.Meet(theirs, table.Knows(message.Sender, message.Incarnation), ofExperiment);
+        RefusalReason? refusal = ownHeader.Meet(theirs, table.Knows(message.Sender, message.Incarnation), ofExperiment);
         if (refusal is null && liveness.IsTracking && table.HasRestarted(message.Sender, message.Incarnation))
             MarkRestarted(message.Sender);
 
         // In a sweep, a peer may still be in the previous trial. Wait for it, or it would never catch up with this worker.
-        bool isOneRunBehind = theirs.Run.Value != 0 && theirs.Run.NextNumber == identity.Id.Number;
+        bool isOneRunBehind = theirs.Run.Value != 0 && theirs.Run.NextNumber == ownHeader.Id.Number;
         if (isOneRunBehind && message.Type != MessageType.Goodbye)
             table.MarkComing(message.Sender);
         if (refusal is RefusalReason.OtherModel or RefusalReason.OtherTerms or RefusalReason.OtherExperiment)
@@ -94,11 +94,11 @@ internal sealed class HeartbeatReceiver(
             if (isUrgent)
                 pacing.AddUrgentChange();
             if (table == current)
-                history.MarkBegunBy(endpoint.Now - theirs.Age);
+                lifetime.MarkBegunBy(endpoint.Now - theirs.Age);
         });
     }
 
-    private byte[] ReplyToOtherRun(in RunHeader theirs)
+    private byte[] ReplyToOtherRun(in SenderHeader theirs)
     {
         if (_previous is { } previous && previous.Id.Meet(theirs.Run, isKnown: false) is not null)
             return previous.LastHeartbeat;

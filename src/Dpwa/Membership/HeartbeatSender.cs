@@ -25,18 +25,19 @@ internal sealed class HeartbeatSender
     private readonly RpcEndpoint _endpoint;
     private readonly SharedMembership _shared;
     private readonly PeerLiveness _liveness;
-    private readonly RunHistory _history;
+    private readonly LifetimeCounts _lifetime;
     private readonly HeartbeatPacing _pacing;
     private readonly HeartbeatTargets _targets;
     private readonly Alarm _alarm;
     private bool _mustRedial;
 
-    public HeartbeatSender(RpcEndpoint endpoint, SharedMembership shared, PeerLiveness liveness, RunHistory history, HeartbeatPacing pacing)
+    public HeartbeatSender(
+        RpcEndpoint endpoint, SharedMembership shared, PeerLiveness liveness, LifetimeCounts lifetime, HeartbeatPacing pacing)
     {
         _endpoint = endpoint;
         _shared = shared;
         _liveness = liveness;
-        _history = history;
+        _lifetime = lifetime;
         _pacing = pacing;
         _alarm = new(endpoint);
         _targets = new(endpoint, opened: link => link.SendHeartbeat(Encode(MessageType.Heartbeat), expectsReply: true));
@@ -86,7 +87,7 @@ internal sealed class HeartbeatSender
     public byte[] Encode(MessageType type) => _shared.Use(table => Encode(type, table.ToMessage()));
 
     private byte[] Encode(MessageType type, MembershipMessage message) =>
-        _endpoint.Encode(new RawMessage(type, MembershipFormat.Encode(message with { Age = _history.Age })), to: 0);
+        _endpoint.Encode(new RawMessage(type, MembershipFormat.Encode(message with { Age = _lifetime.Age })), to: 0);
 
     /// <summary>With pacing, peers forward changes late, so the likely saver needs to hear this worker's changes directly.</summary>
     private void ConnectToLowestRank()

@@ -34,12 +34,12 @@ internal sealed class Heartbeats
 
         // A fresh worker draws a random run ID. A restarted one instead joins whichever run it finds, even one that has
         // ended.
-        Identity = new(endpoint, number, isReturning ? RunPrecedence.Returning : RunPrecedence.Drawn);
-        Experiments = new PeerExperiments(endpoint, Identity);
-        History = new(endpoint, _shared, Identity);
+        OwnHeader = new(endpoint, number, isReturning ? IdPrecedence.Returning : IdPrecedence.Drawn);
+        Experiments = new PeerExperiments(endpoint, OwnHeader);
+        Lifetime = new(endpoint, _shared, OwnHeader);
         Liveness = new(endpoint, _shared, isStarting);
-        Sender = new(endpoint, _shared, Liveness, History, _pacing);
-        Receiver = new(endpoint, _shared, Identity, Experiments, Liveness, History, _pacing, Sender) { HeardOfSaves = AcknowledgeSaves };
+        Sender = new(endpoint, _shared, Liveness, Lifetime, _pacing);
+        Receiver = new(endpoint, _shared, OwnHeader, Experiments, Liveness, Lifetime, _pacing, Sender) { HeardOfSaves = AcknowledgeSaves };
     }
 
     /// <summary>Occurs on any thread when the membership table has changed.</summary>
@@ -53,13 +53,13 @@ internal sealed class Heartbeats
     public int Rank { get; }
 
     /// <summary>Decides whether a peer belongs to this run.</summary>
-    public RunIdentity Identity { get; }
+    public OwnHeader OwnHeader { get; }
 
     /// <summary>Decides whether a peer's settings fit this worker's.</summary>
     public PeerExperiments Experiments { get; }
 
     /// <summary>Carries the run's age and counts across checkpoints.</summary>
-    public RunHistory History { get; }
+    public LifetimeCounts Lifetime { get; }
 
     /// <summary>Tells which workers are alive.</summary>
     public PeerLiveness Liveness { get; }
@@ -73,11 +73,11 @@ internal sealed class Heartbeats
     /// <inheritdoc cref="SharedMembership.View"/>
     public MembershipSnapshot View => _shared.View;
 
-    /// <inheritdoc cref="RunIdentity.Id"/>
-    public RunId Id => Identity.Id;
+    /// <inheritdoc cref="OwnHeader.Id"/>
+    public RunId Id => OwnHeader.Id;
 
-    /// <inheritdoc cref="RunIdentity.Header"/>
-    public RunHeader Header => Identity.Header;
+    /// <inheritdoc cref="OwnHeader.Header"/>
+    public SenderHeader Header => OwnHeader.Header;
 
     /// <summary>The time from one tick to the next.</summary>
     public TimeSpan Interval => FailureDetector.IntervalOf(_endpoint.Options);
@@ -101,9 +101,9 @@ internal sealed class Heartbeats
     }
 
     /// <summary>Publishes the terms of the program's plan, and the number of samples that only this worker has.</summary>
-    public void Declare(in RunTerms terms, long ownSamples)
+    public void Declare(in PlanTerms terms, long ownSamples)
     {
-        Identity.SetTerms(terms);
+        OwnHeader.SetTerms(terms);
         Publish(self => self with { OwnSamples = ownSamples });
     }
 
@@ -113,8 +113,8 @@ internal sealed class Heartbeats
         // The count and the age change under one lock, so that tracking or the next run cannot begin between them.
         bool isFirstTrackedStep = _shared.Use((owner: this, samples, time), static (table, step) =>
         {
-            long steps = table.CountStep(step.samples, step.time, step.owner.History.Age);
-            step.owner.History.MarkStep();
+            long steps = table.CountStep(step.samples, step.time, step.owner.Lifetime.Age);
+            step.owner.Lifetime.MarkStep();
             return steps == 1 && step.owner.Liveness.IsTracking;
         });
         if (isFirstTrackedStep && AnnouncesFirstStep)
@@ -132,12 +132,12 @@ internal sealed class Heartbeats
         if (after == before || _isClosed)
             return false;
 
-        if (before.Stage == RunStage.Training && after.Stage != RunStage.Training)
+        if (before.Stage == MergeStage.Training && after.Stage != MergeStage.Training)
             Sender.RequestRedial();
         table.Publish(after);
         bool hasAcceptedFinalModel = after.Accepted != 0;
         if (hasAcceptedFinalModel)
-            Identity.MarkEnded();
+            OwnHeader.MarkEnded();
         return true;
     });
 
@@ -174,9 +174,9 @@ internal sealed class Heartbeats
         byte[] lastHeartbeat = _endpoint.Encode(new RawMessage(MessageType.HeartbeatReply, Leave(ended)), to: 0);
         Receiver.RememberRun(Id, lastHeartbeat);
 
-        Identity.BeginNextRun();
+        OwnHeader.BeginNextRun();
         _shared.Replace(NewTable());
-        History.BeginRun();
+        Lifetime.BeginRun();
         _pacing.BytesPerSecond = 0;
         Liveness.ExpectPeers();
         return lastHeartbeat;
@@ -184,7 +184,7 @@ internal sealed class Heartbeats
 
     private byte[] Leave(MembershipTable current)
     {
-        _shared.Edit(table => table.Publish(table.Self with { Stage = RunStage.Left }));
+        _shared.Edit(table => table.Publish(table.Self with { Stage = MergeStage.Left }));
         return Liveness.IsTracking ? MembershipFormat.Encode(current.ToMessage()) : [];
     }
 

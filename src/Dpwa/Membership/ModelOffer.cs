@@ -19,7 +19,7 @@ internal readonly record struct ModelOffer(byte Run, long ContainedSteps, FinalI
     public bool IsMerged => IsFinal || Revision > 0;
 
     /// <summary>The place of the model among those that are in training. An interrupted mean wins a tie.</summary>
-    public ModelProgress Progress => new(IsComplete: false, ContainedSteps, MergedWorkers: Revision);
+    public ProgressKey Progress => new(IsComplete: false, ContainedSteps, MergedWorkers: Revision);
 
     public static ModelOffer From(Schema.ModelOffer? fields)
     {

@@ -12,7 +12,7 @@ namespace Dpwa.Membership;
 /// needed. Otherwise, the workers exchange their experiments in one call, and refuse each other as busy until then. Both try to
 /// make that call, because perhaps only one of them can connect. Any thread may call this class.
 /// </remarks>
-internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity)
+internal sealed class PeerExperiments(RpcEndpoint endpoint, OwnHeader ownHeader)
 {
     private readonly Lock _lock = new();
 
@@ -37,7 +37,7 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
     public bool HasMetTrainingRival { get; private set; }
 
     /// <summary>Returns the reason to refuse a peer's request or heartbeat; null if the two experiments are compatible.</summary>
-    public RefusalReason? RefusalOf(ulong peer, in RunHeader theirs)
+    public RefusalReason? RefusalOf(ulong peer, in SenderHeader theirs)
     {
         if (!HasOtherHash(theirs))
             return null;
@@ -47,7 +47,7 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
     }
 
     /// <summary>Returns the differences that keep this worker from training with a peer; null if none are known.</summary>
-    public ExperimentDifferences? ConflictWith(ulong peer, in RunHeader theirs)
+    public ExperimentDifferences? ConflictWith(ulong peer, in SenderHeader theirs)
     {
         if (CurrentComparison(peer, theirs) is not { } comparison)
             return null;
@@ -55,7 +55,7 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
     }
 
     /// <summary>Returns true if the experiments of two peers are known to be incompatible; otherwise, false.</summary>
-    public bool AreInConflict(ulong first, in RunHeader ofFirst, ulong second, in RunHeader ofSecond)
+    public bool AreInConflict(ulong first, in SenderHeader ofFirst, ulong second, in SenderHeader ofSecond)
     {
         if (ExperimentOf(first, ofFirst) is not { } one || ExperimentOf(second, ofSecond) is not { } other)
             return false;
@@ -63,7 +63,7 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
     }
 
     /// <summary>Explains <see cref="RefusalReason.OtherExperiment"/>.</summary>
-    public Failure Explain(ulong peer, in RunHeader theirs)
+    public Failure Explain(ulong peer, in SenderHeader theirs)
     {
         // The peer has finished the comparison first.
         if (ConflictWith(peer, theirs) is not { } differences)
@@ -72,9 +72,9 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
     }
 
     /// <summary>Starts a comparison if the header of a peer's message shows that one is needed.</summary>
-    public void Heard(PeerRecord peer, in RunHeader theirs)
+    public void Heard(PeerRecord peer, in SenderHeader theirs)
     {
-        if (!HasOtherHash(theirs) || !identity.Header.TrainsLike(theirs) || endpoint.IsClosing)
+        if (!HasOtherHash(theirs) || !ownHeader.Header.TrainsLike(theirs) || endpoint.IsClosing)
             return;
 
         // A restarted peer has forgotten the last comparison.
@@ -107,13 +107,13 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
         return link.AnswerAsync(new RawMessage(MessageType.Experiment, own.Encoded));
     }
 
-    private bool HasOtherHash(in RunHeader theirs) => Own is { } own && theirs.Experiment != 0 && theirs.Experiment != own.Hash;
+    private bool HasOtherHash(in SenderHeader theirs) => Own is { } own && theirs.Experiment != 0 && theirs.Experiment != own.Hash;
 
-    private Experiment? ExperimentOf(ulong peer, in RunHeader theirs) =>
+    private Experiment? ExperimentOf(ulong peer, in SenderHeader theirs) =>
         theirs.Experiment == Own?.Hash ? Own : CurrentComparison(peer, theirs)?.Theirs;
 
     /// <summary>Returns the last comparison with a peer; null if there was none, or either experiment has changed since.</summary>
-    private Comparison? CurrentComparison(ulong peer, in RunHeader theirs)
+    private Comparison? CurrentComparison(ulong peer, in SenderHeader theirs)
     {
         Comparison? comparison;
         lock (_lock)
@@ -123,13 +123,13 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
         return comparison;
     }
 
-    private bool IsConflict(Comparison comparison, in RunHeader theirs)
+    private bool IsConflict(Comparison comparison, in SenderHeader theirs)
     {
         if (!comparison.Own.IsEnforced || !comparison.Theirs.IsEnforced)
             return false;
 
         // A process that resumes a later training of its program has the number 1 until it has met a peer.
-        int training = Math.Max(identity.Id.Number, theirs.Run.Number);
+        int training = Math.Max(ownHeader.Id.Number, theirs.Run.Number);
         return comparison.Differences.AreIncompatible(endpoint.Options.HasToken, training);
     }
 
@@ -171,14 +171,14 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
         var comparison = new Comparison(own, Experiment.Read(call)) { Incarnation = call.Message.Envelope.Incarnation };
         lock (_lock)
             _comparisons[call.Message.Sender] = comparison;
-        var header = RunHeader.Of(call);
+        var header = SenderHeader.Of(call);
         NoteIfTraining(comparison, header);
         Warn(call.Message.Sender, header, comparison);
         return comparison;
     }
 
     /// <summary>Notes what a comparison means for the run. A peer that is still entering has no say in that.</summary>
-    private void NoteIfTraining(Comparison comparison, in RunHeader theirs)
+    private void NoteIfTraining(Comparison comparison, in SenderHeader theirs)
     {
         if (theirs.Phase == EntryPhase.Entering)
             return;
@@ -188,7 +188,7 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, RunIdentity identity
             EnforcedByPeer ??= comparison.Theirs;
     }
 
-    private void Warn(ulong peer, in RunHeader theirs, Comparison comparison)
+    private void Warn(ulong peer, in SenderHeader theirs, Comparison comparison)
     {
         if (IsConflict(comparison, theirs))
         {

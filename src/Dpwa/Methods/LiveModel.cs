@@ -173,7 +173,7 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     public void Mix(IPayload theirs, ByteRange range, double factor)
     {
         Open(Plan.Begin(range));
-        ModelUpdate.Mix(model, range, theirs, factor);
+        LiveKernels.Mix(model, range, theirs, factor);
         foreach (Piece piece in Layout.PiecesOf(range))
             Plan.MarkChanged(piece);
         Samples.Restart(model);

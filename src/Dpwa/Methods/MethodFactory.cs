@@ -55,17 +55,17 @@ internal static class MethodFactory
 
     private static OneWayHost CreateSparse(MethodParts parts)
     {
-        parts.Heartbeats.Identity.Method = AnnouncedMethod.Sparse;
+        parts.Heartbeats.OwnHeader.Method = AnnouncedMethod.Sparse;
         return OneWayWiring.Create(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), MethodKind.Sparse);
     }
 
     private static AdPsgdMethod CreateAdPsgd(MethodParts parts)
     {
-        parts.Heartbeats.Identity.Method = AnnouncedMethod.AdPsgd;
+        parts.Heartbeats.OwnHeader.Method = AnnouncedMethod.AdPsgd;
         parts.Transport.Pool.ExchangesAreMutual = true;
-        var swaps = new ModelSwap(
-            parts.Context, parts.Transport, parts.Replica, parts.History, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,
-            parts.Entry, new SwapTimes(parts.Context, parts.Policies));
+        var swaps = new SnapshotSwap(
+            parts.Context, parts.Transport, parts.Replica, parts.Ledgers, parts.Policies, parts.Comparison, parts.Decisions, parts.Results,
+            parts.Handover, new SwapTimes(parts.Context, parts.Policies));
         return new AdPsgdMethod(
             parts.Context, parts.Replica, parts.Live, parts.Policies, parts.Decisions, parts.Results, parts.Steps, swaps,
             CreateExchange(parts, swaps), CreateCatchUp(parts));
@@ -75,14 +75,14 @@ internal static class MethodFactory
     {
         // Each peer gets the snapshot of the step in which it asks.
         parts.Server.MaxVersions = int.MaxValue;
-        parts.History.Method = MethodKind.AnyLag;
+        parts.Ledgers.Method = MethodKind.AnyLag;
         return new PullMethod(
             parts.Context, parts.Transport, parts.Replica, parts.Live, parts.Comparison, parts.Decisions, parts.Results, parts.Steps,
             CreateCatchUp(parts), pull => CreateExchange(parts, pull));
     }
 
     private static SnapshotCatchUp CreateCatchUp(MethodParts parts) =>
-        new(parts.Context, parts.History, parts.Transfer, parts.Decisions, parts.Results, parts.Entry);
+        new(parts.Context, parts.Ledgers, parts.Transfer, parts.Decisions, parts.Results, parts.Handover);
 
     private static StepExchange CreateExchange(MethodParts parts, IExchange method) =>
         new(parts.Context, parts.Transport, method, parts.Contacts, parts.ExchangeEnded);

@@ -12,24 +12,24 @@ namespace Dpwa.Methods;
 internal sealed class MethodParts
 {
     public MethodParts(
-        WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaHistory history, IParameterSet model,
+        WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaLedgers ledgers, IParameterSet model,
         ISlotMemory? memory, bool isRejoining)
     {
         Context = context;
         Heartbeats = heartbeats;
-        History = history;
+        Ledgers = ledgers;
         Policies = new(context.Options, model.Layout);
         Transport = transport;
-        Replica = new(new(model.Layout, memory), history, Policies, () => context.Now);
+        Replica = new(new(model.Layout, memory), ledgers, Policies, () => context.Now);
         Results = new(context);
-        Decisions = new(context, () => history.Step, Policies) { IsRejoining = isRejoining };
+        Decisions = new(context, () => ledgers.Step, Policies) { IsRejoining = isRejoining };
         Live = new(context, Replica, Policies, model);
-        Steps = new(context, history, Policies);
-        Contacts = new(context, transport, heartbeats, model.Layout, history, Results);
-        Comparison = new(context, heartbeats, history, Policies);
-        Hashes = new(history);
-        Transfer = new(context, transport, heartbeats, Replica, history, Comparison, Hashes);
-        Server = new(context, Replica, history, Hashes);
+        Steps = new(context, ledgers, Policies);
+        Contacts = new(context, transport, heartbeats, model.Layout, ledgers, Results);
+        Comparison = new(context, heartbeats, ledgers, Policies);
+        Hashes = new(ledgers);
+        Transfer = new(context, transport, heartbeats, Replica, ledgers, Comparison, Hashes);
+        Server = new(context, Replica, ledgers, Hashes);
     }
 
     public WorkerContext Context { get; }
@@ -41,7 +41,7 @@ internal sealed class MethodParts
 
     public Heartbeats Heartbeats { get; }
 
-    public ReplicaHistory History { get; }
+    public ReplicaLedgers Ledgers { get; }
 
     public WorkerPolicies Policies { get; }
 
@@ -57,15 +57,15 @@ internal sealed class MethodParts
 
     public PeerContacts Contacts { get; }
 
-    public ModelComparison Comparison { get; }
+    public PeerComparison Comparison { get; }
 
     public PieceHashes Hashes { get; }
 
-    public ModelTransfer Transfer { get; }
+    public SnapshotDownload Transfer { get; }
 
     public SnapshotServer Server { get; }
 
-    public required RunEntry Entry { get; init; }
+    public required Handover Handover { get; init; }
 
     /// <summary>Returns <see cref="OptimizerScale.Beta1Phase"/>.</summary>
     public Func<double>? Beta1Phase { get; init; }

@@ -17,7 +17,7 @@ namespace Dpwa.Methods;
 /// is not reported as failed.
 /// </remarks>
 internal sealed class PeerContacts(
-    WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, ReplicaHistory history, StepResults results)
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, ParameterLayout layout, ReplicaLedgers ledgers, StepResults results)
     : IContactLog
 {
     private const string NoPeers =
@@ -40,7 +40,7 @@ internal sealed class PeerContacts(
     {
         try
         {
-            PeerRecord? peer = context.Peers.Draw(_rule, context.Now, exchange, history.Step, out bool choseNone);
+            PeerRecord? peer = context.Peers.Draw(_rule, context.Now, exchange, ledgers.Step, out bool choseNone);
             why = null;
             if (peer is null && !choseNone)
                 why = context.Peers.Count == 0 ? NoPeers : _whyNoneIsAvailable;

@@ -144,7 +144,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
         if (discarded.Steps >= NotableSteps)
             Log.StepsDiscarded(context.Name, peer, discarded.Steps, discarded.Fate);
         else if (own.Clock >= NotableSteps)
-            Log.WeightsWereStale(context.Name, peer, ModelProgress.Of(theirs).LeadOver(ModelProgress.Of(own)));
+            Log.WeightsWereStale(context.Name, peer, ProgressKey.Of(theirs).LeadOver(ProgressKey.Of(own)));
         else if (IsRejoining)
             Log.Rejoined(peer, theirs.ContainedSteps);
         else if (!hasOtherWeights)

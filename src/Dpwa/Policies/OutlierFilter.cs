@@ -112,7 +112,7 @@ internal sealed class OutlierFilter
     }
 
     /// <summary>Judges a model before averaging. Every verdict except <see cref="CommitOutcome.Rejected"/> allows the average.</summary>
-    public CommitOutcome Judge(in ModelDistance distance, in OutlierEvidence evidence)
+    public CommitOutcome Judge(in PeerDistance distance, in OutlierEvidence evidence)
     {
         if (!IsUnusual(distance, evidence))
         {
@@ -146,7 +146,7 @@ internal sealed class OutlierFilter
     }
 
     /// <summary>Judges the model of a state transfer. It is expected to be far away, so only its norm is checked.</summary>
-    public CommitOutcome JudgeStateTransfer(in ModelDistance distance, in OutlierEvidence evidence) =>
+    public CommitOutcome JudgeStateTransfer(in PeerDistance distance, in OutlierEvidence evidence) =>
         CanJudge && IsPeerHuge(distance, evidence) ? CommitOutcome.Rejected : CommitOutcome.Applied;
 
     /// <summary>
@@ -157,7 +157,7 @@ internal sealed class OutlierFilter
     /// <see cref="CommitOutcome.Applied"/> to keep both models, <see cref="CommitOutcome.Rejected"/> to exclude the peer's, or
     /// <see cref="CommitOutcome.AppliedToOutlier"/> to exclude this worker's own.
     /// </returns>
-    public CommitOutcome JudgeFinal(in ModelDistance distance, in OutlierEvidence evidence)
+    public CommitOutcome JudgeFinal(in PeerDistance distance, in OutlierEvidence evidence)
     {
         // Steps apart excuse a distance, but not that of a model which has jumped away from all others.
         if (!IsUnusual(distance, evidence.HasLoserJumped ? evidence with { StepsApart = 0 } : evidence))
@@ -189,7 +189,7 @@ internal sealed class OutlierFilter
         _history.IsRepresentative && squared <= FewTimesUsual * FewTimesUsual * _history.Median();
 
     /// <summary>Returns true if the peer is to blame for an unusual distance, and may still be rejected for it.</summary>
-    private bool IsPeerOutlier(in ModelDistance distance, in OutlierEvidence evidence)
+    private bool IsPeerOutlier(in PeerDistance distance, in OutlierEvidence evidence)
     {
         // If this worker's own model has just jumped, that explains the distance.
         if (evidence.HasJumped)
@@ -221,7 +221,7 @@ internal sealed class OutlierFilter
     }
 
     /// <summary>Accepts a model at an unusual distance, which enters the history unless this worker's model is the outlier.</summary>
-    private CommitOutcome AcceptUnusual(in ModelDistance distance, ulong peer)
+    private CommitOutcome AcceptUnusual(in PeerDistance distance, ulong peer)
     {
         if (IsFar(distance) && !IsPeerLarger(distance))
         {
@@ -243,7 +243,7 @@ internal sealed class OutlierFilter
     }
 
     /// <summary>Returns true if an unusual distance in the final merge is so large that one model must be excluded.</summary>
-    private bool IsEitherOutlier(in ModelDistance distance, in OutlierEvidence evidence)
+    private bool IsEitherOutlier(in PeerDistance distance, in OutlierEvidence evidence)
     {
         // The distance has lasted so long that it is the new normal.
         PeerStanding standing = _standings.Of(evidence.Peer);
@@ -264,7 +264,7 @@ internal sealed class OutlierFilter
         && _standings.Of(evidence.Peer) != PeerStanding.Rejected;
 
     /// <summary>Breaks a tie in the final merge. Returns true if this worker's model is the one that has diverged.</summary>
-    private bool DistrustsOwn(in ModelDistance distance, in OutlierEvidence evidence)
+    private bool DistrustsOwn(in PeerDistance distance, in OutlierEvidence evidence)
     {
         if (IsLessNormal(distance.OwnSize, distance.PeerSize))
             return true;
@@ -277,12 +277,12 @@ internal sealed class OutlierFilter
         return evidence.HasJumped || _standings.Own == OwnStanding.Outlier;
     }
 
-    private static bool IsPeerLarger(in ModelDistance distance) => distance.PeerSize > distance.OwnSize;
+    private static bool IsPeerLarger(in PeerDistance distance) => distance.PeerSize > distance.OwnSize;
 
     /// <summary>The stricter form of <see cref="IsFar"/>: every far distance is also noticeable.</summary>
-    private static bool IsNoticeable(in ModelDistance distance) => distance.Squared > NoticeableSquared * distance.OwnSize;
+    private static bool IsNoticeable(in PeerDistance distance) => distance.Squared > NoticeableSquared * distance.OwnSize;
 
-    private bool IsFar(in ModelDistance distance) => distance.Squared > _farSquared * distance.OwnSize;
+    private bool IsFar(in PeerDistance distance) => distance.Squared > _farSquared * distance.OwnSize;
 
     /// <summary>Whether one squared norm is clearly further from the normal one than another.</summary>
     private bool IsLessNormal(double size, double other)
@@ -296,7 +296,7 @@ internal sealed class OutlierFilter
     /// Whether the peer's norm is many times this worker's. The limit grows with the peer's clock, but with a cap, because
     /// the clock is untrusted.
     /// </summary>
-    private bool IsPeerHuge(in ModelDistance distance, in OutlierEvidence evidence)
+    private bool IsPeerHuge(in PeerDistance distance, in OutlierEvidence evidence)
     {
         const double maxGrowth = 100;
         double times = ManyTimesNorm * Math.Clamp(evidence.ClockRatio, 1, maxGrowth);
@@ -305,14 +305,14 @@ internal sealed class OutlierFilter
         return !(distance.PeerSize <= times * times * Math.Max(distance.OwnSize, _normalSize));
     }
 
-    private bool IsOwnHuge(in ModelDistance distance) =>
+    private bool IsOwnHuge(in PeerDistance distance) =>
         distance.OwnSize > ManyTimesNorm * ManyTimesNorm * Math.Max(distance.PeerSize, _normalSize);
 
     /// <summary>
     /// Whether a distance is abnormal. Each step trained apart excuses one usual distance on each side, unless the norm is
     /// huge.
     /// </summary>
-    private bool IsUnusual(in ModelDistance distance, in OutlierEvidence evidence)
+    private bool IsUnusual(in PeerDistance distance, in OutlierEvidence evidence)
     {
         if (!IsBeyond(distance.Squared, ManyTimesUsual))
             return false;

@@ -113,7 +113,7 @@ internal static class LedgerFormat
         if (worldSize == 0)
             return null;
 
-        RunTerms terms = reader.Fixed<RunTerms>();
+        PlanTerms terms = reader.Fixed<PlanTerms>();
         long total = reader.Number(TrainingPlan.MaxSamples);
         int batch = (int)reader.Number(int.MaxValue);
         long chunk = reader.Number(TrainingPlan.MaxChunk);

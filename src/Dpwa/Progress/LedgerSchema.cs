@@ -90,7 +90,7 @@ internal static class LedgerSchema
 
     private static TrainingPlan From(Schema.Plan fields)
     {
-        var plan = new TrainingPlan(RunTerms.From(fields.Terms), fields.Total, fields.WorldSize, fields.Batch, fields.Chunk, fields.Seed)
+        var plan = new TrainingPlan(PlanTerms.From(fields.Terms), fields.Total, fields.WorldSize, fields.Batch, fields.Chunk, fields.Seed)
         {
             IsSharded = fields.IsSharded,
         };

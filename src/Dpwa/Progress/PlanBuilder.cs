@@ -134,7 +134,7 @@ internal sealed class PlanBuilder(PlanRequest request, Ledger ledger, int rank)
     /// <summary>Returns the samples that count as done. There are none unless the data have changed only slightly.</summary>
     private double DoneWithOtherData()
     {
-        RunTerms old = _oldPlan.Terms;
+        PlanTerms old = _oldPlan.Terms;
         bool hasSimilarSize = old.Samples > 0 && Math.Abs(request.Samples - old.Samples) <= SlightChange * old.Samples;
         if (old.Data != request.Data || !hasSimilarSize)
             return 0;

@@ -74,11 +74,11 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     public bool HasOwnData => OwnSamples > 0;
 
     /// <summary>The part of the request on which all workers of a run must agree.</summary>
-    public RunTerms Terms => Data switch
+    public PlanTerms Terms => Data switch
     {
-        DataKind.Divided => new RunTerms(Data, Unit, Samples, Length, BatchedItems),
-        DataKind.Stream => new RunTerms(Data, Unit, Samples, Length, 0),
-        _ => new RunTerms(Data, Unit, Samples: 0, Length, 0),
+        DataKind.Divided => new PlanTerms(Data, Unit, Samples, Length, BatchedItems),
+        DataKind.Stream => new PlanTerms(Data, Unit, Samples, Length, 0),
+        _ => new PlanTerms(Data, Unit, Samples: 0, Length, 0),
     };
 
     /// <summary>The number of samples in all epochs of the data set.</summary>

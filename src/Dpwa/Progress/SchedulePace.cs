@@ -8,7 +8,7 @@ namespace Dpwa.Progress;
 /// otherwise 1.
 /// </param>
 /// <param name="Accumulation">The number of batches in a step.</param>
-internal readonly record struct RunLength(double Steps, double Epochs, double Stretch, int Accumulation);
+internal readonly record struct PlanLength(double Steps, double Epochs, double Stretch, int Accumulation);
 
 /// <summary>The speed at which a learning-rate scheduler follows the run.</summary>
 /// <remarks>
@@ -27,7 +27,7 @@ internal readonly record struct SchedulePace(bool IsByEpoch, double Rate)
     /// <param name="interval">The interval that the program has stated, or null.</param>
     /// <param name="declared">The number of steps after which the schedule ends; 0 if its settings have none.</param>
     /// <param name="run">The length of the run.</param>
-    public static SchedulePace? Of(SchedulerInterval? interval, double declared, in RunLength run)
+    public static SchedulePace? Of(SchedulerInterval? interval, double declared, in PlanLength run)
     {
         if (interval is { } stated)
         {
@@ -48,7 +48,7 @@ internal readonly record struct SchedulePace(bool IsByEpoch, double Rate)
     /// Returns the possible paces for an interval: first that of a schedule that was created for a single process, and
     /// then that of one for a rank of DistributedDataParallel.
     /// </summary>
-    private static SchedulePace[] CandidatesFor(SchedulerInterval interval, in RunLength run) => interval switch
+    private static SchedulePace[] CandidatesFor(SchedulerInterval interval, in PlanLength run) => interval switch
     {
         SchedulerInterval.Step => [PerStep(run.Stretch), PerStep(1)],
         SchedulerInterval.Batch => [PerStep(run.Stretch * run.Accumulation), PerStep(run.Accumulation)],
@@ -59,7 +59,7 @@ internal readonly record struct SchedulePace(bool IsByEpoch, double Rate)
     private static SchedulePace PerStep(double rate) => new(IsByEpoch: false, rate);
 
     /// <summary>Returns the pace at which the schedule ends closest to the end of the run; null if none is close.</summary>
-    private static SchedulePace? BestFit(SchedulePace[] candidates, double declared, in RunLength run)
+    private static SchedulePace? BestFit(SchedulePace[] candidates, double declared, in PlanLength run)
     {
         SchedulePace? best = null;
         double leastError = Tolerance;

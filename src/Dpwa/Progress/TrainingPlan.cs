@@ -24,7 +24,7 @@ namespace Dpwa.Progress;
 /// <param name="Batch">The number of samples in a step of the creator.</param>
 /// <param name="Chunk">The number of samples in a chunk, a multiple of <paramref name="Batch"/>.</param>
 /// <param name="Seed">The creator's seed of the order of the samples.</param>
-internal readonly record struct TrainingPlan(RunTerms Terms, long Total, int WorldSize, int Batch, long Chunk, long Seed)
+internal readonly record struct TrainingPlan(PlanTerms Terms, long Total, int WorldSize, int Batch, long Chunk, long Seed)
 {
     /// <summary>
     /// The stripe length for per-worker data sets. Each rank has one stripe, whose cursor is the fraction of its data in fixed

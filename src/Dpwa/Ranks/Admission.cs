@@ -44,8 +44,8 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
     /// <summary>Returns <see cref="Calls.Saved"/>.</summary>
     public Func<ModelOffer?> Saved { get; set; } = static () => null;
 
-    /// <summary>Returns the <see cref="RankAnswer.RunId"/>. It may read a file.</summary>
-    public Func<ulong> RunId { get; set; } = static () => 0;
+    /// <summary>Returns the <see cref="RankAnswer.Generation"/>. It may read a file.</summary>
+    public Func<ulong> Generation { get; set; } = static () => 0;
 
     /// <summary>Returns the name of another run that is live on the same relay, or null.</summary>
     public Func<string?> Occupant { get; set; } = static () => null;
@@ -139,7 +139,7 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
         bool hasModel = Saved() is { Run: > 0 };
         answer = answer with { HasStarted = answer.HasStarted || hasModel || running.Count > 0, IsGathering = IsGathering };
         bool asksToJoin = request is { Action: RankAction.Probe, HasExited: false };
-        return call.AnswerAsync(answer with { HasModel = hasModel, RunId = asksToJoin ? RunId() : 0 });
+        return call.AnswerAsync(answer with { HasModel = hasModel, Generation = asksToJoin ? Generation() : 0 });
     }
 
     /// <summary>Answers a tool that lists or stops the machines. That changes neither the leases nor the state of the run.</summary>

@@ -125,7 +125,7 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
     public bool HasModel { get; init; }
 
     /// <summary>The random number under which a relay keeps the run; 0 if it does not, or the request was no probe.</summary>
-    public ulong RunId { get; init; }
+    public ulong Generation { get; init; }
 
     /// <summary>With <see cref="RankVerdict.Occupied"/>, the name of the other run.</summary>
     public string Occupant { get; init; } = "";
@@ -147,7 +147,7 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
         HasStarted = HasStarted,
         IsGathering = IsGathering,
         HasModel = HasModel,
-        RunId = RunId,
+        RunId = Generation,
         Occupant = Occupant,
         Held = { Held },
         StoppedBy = StoppedBy ?? "",
@@ -162,7 +162,7 @@ internal sealed record RankAnswer(RankVerdict Verdict, int Rank = 0, ulong Lease
             HasStarted = fields.HasStarted,
             IsGathering = fields.IsGathering,
             HasModel = fields.HasModel,
-            RunId = fields.RunId,
+            Generation = fields.RunId,
             Occupant = Untrusted.Text(fields.Occupant),
             Held = [.. fields.Held],
             StoppedBy = fields.StoppedBy is "" ? null : Untrusted.Text(fields.StoppedBy),

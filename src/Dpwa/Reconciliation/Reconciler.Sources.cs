@@ -16,8 +16,8 @@ internal static partial class Reconciler
     /// <param name="knownSteps">The steps that the worker has heard of. Those that it has only missed are no reason for a copy.</param>
     /// <param name="relay">The relay's model.</param>
     /// <param name="at">The situation.</param>
-    public static bool CopiesRelay(long knownSteps, ModelProgress relay, in Situation at) =>
-        at.Options.Bootstrap != BootstrapSource.None && IsFarAhead(relay, ModelProgress.OfSteps(knownSteps), at);
+    public static bool CopiesRelay(long knownSteps, ProgressKey relay, in Situation at) =>
+        at.Options.Bootstrap != BootstrapSource.None && IsFarAhead(relay, ProgressKey.OfSteps(knownSteps), at);
 
     /// <summary>Returns true if the relay's model follows the training of a live one; otherwise, false.</summary>
     /// <remarks>The relay gets each packet first. So a model that lags has stopped, and one far ahead is of an earlier run.</remarks>
@@ -32,7 +32,7 @@ internal static partial class Reconciler
     /// <param name="at">The situation.</param>
     public static bool CopiesAtJoin(in ModelInfo own, in ModelInfo peer, bool catchesUp, long? plannedSteps, in Situation at)
     {
-        double lead = ModelProgress.Of(peer).LeadOver(ModelProgress.Of(own));
+        double lead = ProgressKey.Of(peer).LeadOver(ProgressKey.Of(own));
 
         // The clock is the mean of the steps of those who have trained the model.
         double lagAtStart = LagAtStart(workers: Math.Max(1, peer.ContainedSteps / Math.Max(1, peer.Clock)), at);
@@ -46,7 +46,7 @@ internal static partial class Reconciler
     /// <summary>Returns true if another model has about the steps and samples of a copy, so that it may supply parts of it.</summary>
     public static bool MaySupplyPartOf(Ledger copy, Ledger helper, in Situation at)
     {
-        bool isBehind = IsFarAhead(ModelProgress.Of(copy), ModelProgress.Of(helper), at);
+        bool isBehind = IsFarAhead(ProgressKey.Of(copy), ProgressKey.Of(helper), at);
         return !isBehind && !IsStale(helper, copy, at) && !LacksClearlyMore(helper.MissingSamples, copy.MissingSamples, copy);
     }
 
@@ -73,38 +73,38 @@ internal static partial class Reconciler
 
     /// <summary>Returns true if a model has overtaken the copy that was to replace it, by more than a tie; otherwise, false.</summary>
     public static bool HasOvertaken(Ledger own, Ledger copy) =>
-        ModelProgress.Of(own).IsAheadBy(ModelProgress.Of(copy), margin: 2 * TieShare * copy.StepsUnknownTo(own));
+        ProgressKey.Of(own).IsAheadBy(ProgressKey.Of(copy), margin: 2 * TieShare * copy.StepsUnknownTo(own));
 
     /// <summary>Returns true if a copy has steps that a model lacks, and has not been overtaken by it; otherwise, false.</summary>
     public static bool AddsSteps(Ledger own, Ledger copy)
     {
-        if (ModelProgress.Of(copy).IsAheadOf(ModelProgress.Of(own)))
+        if (ProgressKey.Of(copy).IsAheadOf(ProgressKey.Of(own)))
             return true;
         return copy.StepsUnknownTo(own) > 0 && !HasOvertaken(own, copy);
     }
 
     /// <summary>Returns true if a model is ahead of one that was described a moment ago, by more than a tie; otherwise, false.</summary>
-    public static bool IsClearlyAhead(ModelProgress model, ModelProgress other) =>
+    public static bool IsClearlyAhead(ProgressKey model, ProgressKey other) =>
         model.LeadOver(other) > 2 * TieShare * other.Amount;
 
     /// <summary>Returns true if a model is ahead of another by more than the staleness bound; otherwise, false.</summary>
-    public static bool IsFarAhead(ModelProgress model, ModelProgress other, in Situation at) => model.LeadOver(other) > StalenessBound(at);
+    public static bool IsFarAhead(ProgressKey model, ProgressKey other, in Situation at) => model.LeadOver(other) > StalenessBound(at);
 
     /// <summary>Returns true if a model is ahead of another by more than a few steps; otherwise, false.</summary>
-    public static bool IsStepsAhead(ModelProgress model, ModelProgress other) => model.LeadOver(other) > FewSteps;
+    public static bool IsStepsAhead(ProgressKey model, ProgressKey other) => model.LeadOver(other) > FewSteps;
 
     /// <summary>Returns true if a model is further ahead than two workers that start together can be; otherwise, false.</summary>
-    public static bool HasStartedEarlier(ModelProgress model, ModelProgress other) => model.LeadOver(other) >= 2 * FewSteps;
+    public static bool HasStartedEarlier(ProgressKey model, ProgressKey other) => model.LeadOver(other) >= 2 * FewSteps;
 
     /// <summary>Returns true if no more steps than the staleness bound have gone into either of two models; otherwise, false.</summary>
     public static bool HaveJustStarted(in ModelInfo one, in ModelInfo other, in Situation at) =>
         Math.Max(one.ContainedSteps, other.ContainedSteps) <= StalenessBound(at);
 
     /// <summary>Returns true if a model is ahead of an announced final one by more than the staleness bound; otherwise, false.</summary>
-    public static bool IsFarAheadOfFinal(Ledger own, ModelProgress final, in Situation at)
+    public static bool IsFarAheadOfFinal(Ledger own, ProgressKey final, in Situation at)
     {
         // With a plan, final models are measured by their share of it.
-        var progress = ModelProgress.AsFinal(own);
+        var progress = ProgressKey.AsFinal(own);
         double amountPerStep = progress.Amount / Math.Max(1, own.ContainedSteps);
         return progress.LeadOver(final) > amountPerStep * StalenessBound(at);
     }

@@ -41,7 +41,7 @@ internal static partial class Reconciler
     private static readonly TimeSpan Jitter = TimeSpan.FromMilliseconds(500);
 
     /// <summary>Returns what this worker does: <c>Average</c>, <c>KeepOwn</c>, or <c>Adopt</c> the peer's model.</summary>
-    public static ExchangeAction Decide(in ModelHistory own, in ModelHistory peer, Situation at)
+    public static ExchangeAction Decide(in Contender own, in Contender peer, Situation at)
     {
         if (at.Options.Bootstrap == BootstrapSource.None)
             return ExchangeAction.Average;
@@ -50,7 +50,7 @@ internal static partial class Reconciler
         at = at with { LiveWorkers = Math.Max(at.LiveWorkers, RanksThatTrainedApart(own.Ledger, peer.Ledger)) };
 
         bool keepsOwn = Outranks(own, peer, at);
-        (ModelHistory winner, ModelHistory loser) = keepsOwn ? (own, peer) : (peer, own);
+        (Contender winner, Contender loser) = keepsOwn ? (own, peer) : (peer, own);
 
         // Workers that were added with AddPeer share one step counter. A packet has aged on its way, so each worker seems to be
         // ahead of the other, and both would ignore each other forever. That lead counts as no gap.
@@ -88,14 +88,14 @@ internal static partial class Reconciler
     }
 
     /// <summary>Returns true if this worker's model wins; otherwise, false. Near a tie, the preferred model does.</summary>
-    private static bool Outranks(in ModelHistory own, in ModelHistory peer, in Situation at)
+    private static bool Outranks(in Contender own, in Contender peer, in Situation at)
     {
         if (HasOnlyOneMissedMessages(own, peer, at) && own.Progress.IsComplete == peer.Progress.IsComplete)
             return peer.Version.IsIncomplete;
 
         bool needsSameStart = NeedSameStart(own.Version, peer.Version, at);
         bool isOwnPreferred = needsSameStart ? HasPreferredStart(own.Version, peer.Version) : HasLowestRank(own.Ledger, peer.Ledger);
-        (ModelHistory preferred, ModelHistory other) = isOwnPreferred ? (own, peer) : (peer, own);
+        (Contender preferred, Contender other) = isOwnPreferred ? (own, peer) : (peer, own);
 
         // The margin depends only on the preferred model. So a delay can make both sides keep their models, but never both copy.
         double margin = needsSameStart ? LagAtStart(WorkersIn(at), at) : 0;
@@ -110,7 +110,7 @@ internal static partial class Reconciler
     }
 
     /// <summary>Returns false if the loser must be replaced however few steps it lacks.</summary>
-    private static bool MayBeAveraged(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    private static bool MayBeAveraged(in Contender winner, in Contender loser, in Situation at)
     {
         if (NeedSameStart(winner.Version, loser.Version, at))
             return false;
@@ -124,7 +124,7 @@ internal static partial class Reconciler
     }
 
     /// <summary>Returns true if a copy is put off for a few packets, because the time that it would take is not known yet.</summary>
-    private static bool AwaitsCostOfCopy(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    private static bool AwaitsCostOfCopy(in Contender winner, in Contender loser, in Situation at)
     {
         if (!at.IsMeasuringLink || at.Method != MethodKind.Sparse)
             return false;
@@ -132,7 +132,7 @@ internal static partial class Reconciler
     }
 
     /// <summary>Returns the winner's steps that the loser lacks.</summary>
-    private static double GapOf(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    private static double GapOf(in Contender winner, in Contender loser, in Situation at)
     {
         // During the training, lost packets do not count. Otherwise, a slow receiver would copy again and again.
         double gap = winner.Ledger.StepsUnknownTo(loser.Ledger);
@@ -141,7 +141,7 @@ internal static partial class Reconciler
     }
 
     /// <summary>Returns the gap up to which the loser goes on: the normal lag, plus what a copy would cost.</summary>
-    private static double ToleranceFor(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    private static double ToleranceFor(in Contender winner, in Contender loser, in Situation at)
     {
         double lag = AllowedLag(winner.Ledger, loser.Ledger, at);
 
@@ -178,7 +178,7 @@ internal static partial class Reconciler
     }
 
     /// <summary>Returns what the steps that only the loser has add to the tolerance.</summary>
-    private static double CostOfDiscard(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    private static double CostOfDiscard(in Contender winner, in Contender loser, in Situation at)
     {
         double limit = MaxCostOfDiscard(winner, loser, at);
 
@@ -194,7 +194,7 @@ internal static partial class Reconciler
 
     /// <summary>Returns true if the loser has trained for over half of the time in which it has missed steps; otherwise, false.</summary>
     /// <remarks>The clock of a worker that pauses falls behind by the mean steps of those who train on.</remarks>
-    private static bool HasKeptTraining(in ModelHistory loser, in ModelHistory winner)
+    private static bool HasKeptTraining(in Contender loser, in Contender winner)
     {
         long missedSteps = 0;
         int missedRanks = 0;
@@ -214,7 +214,7 @@ internal static partial class Reconciler
     }
 
     /// <summary>Returns how much the loser's own steps may add to the tolerance.</summary>
-    private static double MaxCostOfDiscard(in ModelHistory winner, in ModelHistory loser, in Situation at)
+    private static double MaxCostOfDiscard(in Contender winner, in Contender loser, in Situation at)
     {
         // Nobody is left to repeat the samples, so the mean is better than either of two incomplete models.
         bool isSparse = at.Method == MethodKind.Sparse;
@@ -235,7 +235,7 @@ internal static partial class Reconciler
 
     /// <summary>Returns true if the loser's link has failed again since a copy, so that it will probably undo the next one too.</summary>
     /// <remarks>If the winner lacks even the steps in that copy, this is still the same outage, after which groups meet in turn.</remarks>
-    private static bool HasFailedAgain(in ModelHistory winner, in ModelHistory loser)
+    private static bool HasFailedAgain(in Contender winner, in Contender loser)
     {
         long sinceCopy = loser.Ledger.ContainedSteps - loser.StepsOfLastCopy;
         return loser.StepsOfLastCopy > 0 && loser.Ledger.StepsUnknownTo(winner.Ledger) <= sinceCopy + FewSteps;
@@ -250,7 +250,7 @@ internal static partial class Reconciler
         workers * (FewSteps + MissedExchanges * (at.Options.ExchangeEvery - 1));
 
     /// <summary>Except with sparse gossip, the ledger does not show missed messages, because later ones bring it up to date.</summary>
-    private static bool HasOnlyOneMissedMessages(in ModelHistory own, in ModelHistory peer, in Situation at) =>
+    private static bool HasOnlyOneMissedMessages(in Contender own, in Contender peer, in Situation at) =>
         at.Occasion == Occasion.FinalMerge && own.Version.IsIncomplete != peer.Version.IsIncomplete;
 
     /// <summary>Orders initial weights alike on all workers: those of rank 0 are preferred, or else those with the larger hash.</summary>

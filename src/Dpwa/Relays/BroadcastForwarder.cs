@@ -26,7 +26,7 @@ internal sealed class BroadcastForwarder(RpcEndpoint relay, Action<Link, ReadOnl
     /// <summary>Serves the stream of a worker with a timeout, until it ends.</summary>
     public async ValueTask AnswerAsync(Link link, TimeSpan timeout)
     {
-        var header = RunHeader.Of(link);
+        var header = SenderHeader.Of(link);
         var training = new Training(StreamRequest.Read(link).Method, header.Fingerprint, header.Run.Number);
         StreamMesh mesh = Enter(training, timeout);
         try

@@ -29,21 +29,21 @@ internal sealed class Relay : RankServer, IEndpointOwner
         : base(Name, options with { MaxConnections = MaxConnectionsFor(options) }, host)
     {
         _addresses = new(Endpoint, transport: Endpoint);
-        _forwarder = new(Endpoint, (stream, broadcast) => ModelStore?.Hear(stream, broadcast));
+        _forwarder = new(Endpoint, (stream, broadcast) => RelayStore?.Hear(stream, broadcast));
         CircuitBroker = new(Endpoint, Admission);
         Admission.Running = () => CircuitBroker.Connected.Keys;
-        Admission.Saved = () => ModelStore?.Saved;
+        Admission.Saved = () => RelayStore?.Saved;
     }
 
     public CircuitBroker CircuitBroker { get; }
 
     /// <summary>Keeps the model; null if the relay only forwards.</summary>
-    public IModelStore? ModelStore { get; set; }
+    public IRelayStore? RelayStore { get; set; }
 
     public long BytesForwarded => Endpoint.Upload.PayloadBytes + _forwarder.BytesForwarded;
 
     /// <inheritdoc/>
-    public void WriteRunHeader(ref WireWriter writer) => ModelStore?.WriteRunHeader(ref writer);
+    public void WriteRunHeader(ref WireWriter writer) => RelayStore?.WriteRunHeader(ref writer);
 
     /// <inheritdoc/>
     public override ValueTask AnswerAsync(Link link) => link.Message.Type switch
@@ -54,7 +54,7 @@ internal sealed class Relay : RankServer, IEndpointOwner
             CircuitBroker.CallAsync(link, NameHash.Of(callee)),
         MessageType.CircuitRequest when link.Record is not null => CircuitBroker.AcceptAsync(link),
         MessageType.StreamRequest when CircuitBroker.TimeoutOf(link.Peer) is { } timeout => _forwarder.AnswerAsync(link, timeout),
-        var type when ModelStore is not null && !type.IsForAnyone() => ModelStore.AnswerAsync(link),
+        var type when RelayStore is not null && !type.IsForAnyone() => RelayStore.AnswerAsync(link),
         _ => base.AnswerAsync(link),
     };
 

@@ -12,10 +12,10 @@ namespace Dpwa.Replication;
 /// </summary>
 /// <remarks><see cref="ReplicaState"/> shows the life cycle. Only <see cref="Enter"/> changes the state.</remarks>
 /// <param name="store">The memory of the snapshots.</param>
-/// <param name="history">The worker's clock.</param>
+/// <param name="ledgers">The worker's clock.</param>
 /// <param name="policies">The worker's policies.</param>
 /// <param name="now">Returns the worker's time.</param>
-internal sealed class Replica(SnapshotStore store, ReplicaHistory history, WorkerPolicies policies, Func<TimeSpan> now) : IDisposable
+internal sealed class Replica(SnapshotStore store, ReplicaLedgers ledgers, WorkerPolicies policies, Func<TimeSpan> now) : IDisposable
 {
     /// <summary>Held while the next snapshot is written.</summary>
     private readonly Lock _writer = new();
@@ -56,7 +56,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
 
     public ParameterLayout Layout => store.Layout;
 
-    public ReplicaHistory History => history;
+    public ReplicaLedgers Ledgers => ledgers;
 
     /// <summary>Whether the next sync must be synchronous, as after a load. Read without the lock, it may lag by a step.</summary>
     public bool NeedsSync => _state != ReplicaState.Tracking || _mayBeLoaded;
@@ -161,13 +161,13 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
             if (next is null)
                 return postponed;
 
-            bool isFinite = ModelUpdate.Publish(read, onDevice);
+            bool isFinite = LiveKernels.Publish(read, onDevice);
             if (isFinite && HasRemoteUpdates)
-                isFinite = ModelUpdate.Sync(read, Newest!, _synced!, next, out _);
+                isFinite = LiveKernels.Sync(read, Newest!, _synced!, next, out _);
             if (!isFinite)
                 return new(IsPublished: false, IsFinite: false);
 
-            history.MergeIntoShared(ledger);
+            ledgers.MergeIntoShared(ledger);
             Publish(next, loss);
             _synced = onDevice;
             return new(IsPublished: true, IsFinite: true);
@@ -196,7 +196,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
             bool awaitsSync = _state == ReplicaState.Replaced && !_mayBeLoaded;
             if (awaitsSync || TryWrite() is not { } next)
                 return new(IsPublished: false, IsFinite: true);
-            bool isFinite = ModelUpdate.Publish(model, next);
+            bool isFinite = LiveKernels.Publish(model, next);
             if (isFinite)
                 PublishWritten(next, loss);
             return new(IsPublished: isFinite, isFinite);
@@ -210,12 +210,12 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
         {
             if (_mayBeLoaded)
             {
-                history.Load();
-                policies.Loaded(history.Step);
+                ledgers.Load();
+                policies.Loaded(ledgers.Step);
                 DiscardSwaps();
             }
 
-            history.CopyLiveToShared();
+            ledgers.CopyLiveToShared();
             Publish(next, loss);
             Enter(next.IsAnchor ? ReplicaState.Anchored : ReplicaState.Tracking);
         }
@@ -233,7 +233,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
     {
         lock (_writer)
         {
-            history.CopyTo(anchor);
+            ledgers.CopyTo(anchor);
             anchor.IsAnchor = false;
             Enter(ReplicaState.Merging);
         }
@@ -284,11 +284,11 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
                 return false;
 
             // A larger change may be a jump, which a normal sync detects.
-            double changed = ModelDistance.Between(model, _synced!).Squared;
+            double changed = PeerDistance.Between(model, _synced!).Squared;
             bool isConstrained = changed > 0 && policies.Outliers.IsSmallChange(changed);
             if (!isConstrained)
                 return false;
-            double pending = ModelDistance.Between(Newest!, _synced!).Squared;
+            double pending = PeerDistance.Between(Newest!, _synced!).Squared;
             if (!policies.Outliers.IsSmallChange(pending))
                 return false;
 
@@ -311,7 +311,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
     }
 
     /// <inheritdoc cref="OutlierFilter.JudgeFinal"/>
-    public CommitResult JudgeFinal(in ModelDistance distance, in OutlierEvidence evidence)
+    public CommitResult JudgeFinal(in PeerDistance distance, in OutlierEvidence evidence)
     {
         lock (_writer)
             return ResultOf(policies.Outliers.JudgeFinal(distance, evidence), distance.Squared);
@@ -325,7 +325,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
             if (Newest is null)
                 return;
             Committing?.Invoke(new(ExchangeAction.AdoptFinal), default, Newest, mean);
-            history.MergeIntoShared(ledger);
+            ledgers.MergeIntoShared(ledger);
             Publish(mean, Newest.Loss);
         }
     }
@@ -337,7 +337,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
         {
             if (Newest != taken)
                 return false;
-            history.Synced(isReplaced: true);
+            ledgers.Synced(isReplaced: true);
             Enter(ReplicaState.Tracking);
             return true;
         }
@@ -377,7 +377,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
     {
         if (_synced is null)
             return true;
-        double moved = ModelDistance.Between(model, _synced).Squared;
+        double moved = PeerDistance.Between(model, _synced).Squared;
         return moved != 0 && !IsSmallChange(moved);
     }
 
@@ -410,7 +410,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
         var result = new CommitResult(CommitOutcome.Applied);
         if (policies.Outliers.CanJudge && Newest is not null)
         {
-            var distance = ModelDistance.Between(model, Newest);
+            var distance = PeerDistance.Between(model, Newest);
             result = ResultOf(policies.Outliers.JudgeStateTransfer(distance, evidence), distance.Squared);
         }
 
@@ -419,13 +419,13 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
         return Apply(plan, theirs, ledger, own, model, result);
     }
 
-    private bool NeedsSameStartAs(in ModelInfo theirs) => Reconciler.NeedStartOfFirst(history.Version, theirs.Version, policies.Options);
+    private bool NeedsSameStartAs(in ModelInfo theirs) => Reconciler.NeedStartOfFirst(ledgers.Version, theirs.Version, policies.Options);
 
     /// <summary>Checks a model of the final merge, and publishes it in place as the shared state.</summary>
     private CommitResult AdoptFinal(
         in ExchangePlan plan, Snapshot model, in ModelInfo theirs, Ledger ledger, Snapshot own, in OutlierEvidence evidence)
     {
-        ModelDistance distance = policies.Outliers.CanJudge ? ModelDistance.Between(model, own) : default;
+        PeerDistance distance = policies.Outliers.CanJudge ? PeerDistance.Between(model, own) : default;
         CommitResult result = JudgeFinal(distance, evidence);
         if (!result.IsApplied)
             return result;
@@ -447,7 +447,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
         in ExchangePlan plan, in ModelInfo theirs, Ledger ledger, Snapshot? own, Snapshot? next, CommitResult result)
     {
         Committing?.Invoke(plan, theirs, own, next);
-        history.Apply(plan, own?.Version ?? default, theirs, ledger, plan.Action == ExchangeAction.Adopt && NeedsSameStartAs(theirs));
+        ledgers.Apply(plan, own?.Version ?? default, theirs, ledger, plan.Action == ExchangeAction.Adopt && NeedsSameStartAs(theirs));
         if (next is null)
             return result;
         Publish(next, Newest?.Loss ?? theirs.Loss);
@@ -461,12 +461,12 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
     private SyncResult AddRemoteUpdates(IParameterSet model, double loss)
     {
         Snapshot? next = TryWrite();
-        bool isFinite = ModelUpdate.Sync(model, Newest!, _synced!, next, out bool hasChanged);
-        history.Synced(isReplaced: false);
+        bool isFinite = LiveKernels.Sync(model, Newest!, _synced!, next, out bool hasChanged);
+        ledgers.Synced(isReplaced: false);
         bool publishes = isFinite && next is not null;
         if (publishes)
         {
-            history.CopyLiveToShared();
+            ledgers.CopyLiveToShared();
             Publish(next!, loss);
         }
 
@@ -478,8 +478,8 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
     private SyncResult OverwriteLiveModel(IParameterSet model, bool isFinite)
     {
         // A lost step stays in the ledger. Its batch may have caused the NaN, and would otherwise be retried forever.
-        history.Synced(isReplaced: isFinite);
-        ModelUpdate.Mix(model, Layout.Whole, Newest!, a: 1);
+        ledgers.Synced(isReplaced: isFinite);
+        LiveKernels.Mix(model, Layout.Whole, Newest!, a: 1);
         Enter(ReplicaState.Tracking);
         return new(IsPublished: false, isFinite, HasChanged: true);
     }
@@ -492,7 +492,7 @@ internal sealed class Replica(SnapshotStore store, ReplicaHistory history, Worke
         next.Loss = loss;
         next.PublishedAt = now();
         next.IsAnchor = _state == ReplicaState.AwaitingAnchor;
-        history.CopyTo(next);
+        ledgers.CopyTo(next);
 
         // A peer may read the shared memory as soon as the snapshot can be leased.
         lock (_publishing)

@@ -30,16 +30,16 @@ internal sealed class StreamingAverage(Snapshot result) : IncomingPayload(result
         _own = own.Lease();
         _basis = basis.Lease();
         SquaredDistance = 0;
-        _nonTemporal = ModelUpdate.UsesNonTemporalStores(Range.Length);
+        _nonTemporal = LiveKernels.UsesNonTemporalStores(Range.Length);
         return this;
     }
 
     /// <summary>Compares the two models in another pass. Call it once, before <see cref="TryComplete"/>.</summary>
-    public ModelDistance Measure()
+    public PeerDistance Measure()
     {
-        ModelDistance sum = default;
+        PeerDistance sum = default;
         foreach (Piece piece in Result.Layout.Pieces)
-            sum += ModelDistance.FromAverage(Result, _basis!, _own!, factor: 0.5, piece);
+            sum += PeerDistance.FromAverage(Result, _basis!, _own!, factor: 0.5, piece);
 
         return sum with { Squared = SquaredDistance };
     }

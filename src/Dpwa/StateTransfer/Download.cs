@@ -29,7 +29,7 @@ internal sealed record DownloadedModel(Failure Failure, ModelInfo Info, Incoming
 /// connection, and has no time limit while it makes progress. The caller gets the whole model or nothing.
 /// </summary>
 /// <remarks>
-/// <see cref="ModelTransfer"/> creates one instance for each download, which has two phases. The first fetches a hash
+/// <see cref="SnapshotDownload"/> creates one instance for each download, which has two phases. The first fetches a hash
 /// of each <i>piece</i>, a fixed part of a tensor, and notes the pieces that differ from this worker's. A small model
 /// skips this phase. The second fetches the missing bytes in <i>fragments</i>, one for each request. If that takes long
 /// and the request allows it, further peers, the <i>helpers</i>, send fragments concurrently. A helper is dropped at
@@ -213,7 +213,7 @@ internal sealed class Download(
 
     /// <summary>Returns the other peers that are training and may be reachable, in random order.</summary>
     private IEnumerable<PeerRecord> PossibleHelpers() => heartbeats.View.Live
-        .Where(other => other.HasStepped && other.Stage == RunStage.Training && other.Id != peer.Id)
+        .Where(other => other.HasStepped && other.Stage == MergeStage.Training && other.Id != peer.Id)
         .Select(other => context.Peers.Record(other.Id)).OfType<PeerRecord>()
         .Where(other => !other.IsUnreachable || transport.IsConnected(other.Id))
         .OrderBy(_ => context.Peers.NextRandom());

@@ -48,7 +48,7 @@ internal sealed class DownloadSource(
         if (context.IsClosing)
             return 0;
         Response<ModelInfo> pong = await new Ping(EndsDownload: true).SendAsync(transport, peer).ConfigureAwait(false);
-        return Math.Max(0, ModelProgress.Of(pong.Value).LeadOver(ModelProgress.Of(Ledger)));
+        return Math.Max(0, ProgressKey.Of(pong.Value).LeadOver(ProgressKey.Of(Ledger)));
     }
 
     private FetchRequest RequestFor(ByteRange range) => first with { Sequence = Info?.Sequence ?? first.Sequence, Fragment = range };

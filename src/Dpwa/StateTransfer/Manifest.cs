@@ -57,7 +57,7 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
     /// <summary>Whether the model is a relay's that could read only the tensors of its file, so that its run cannot continue.</summary>
     public bool IsWeightsOnly { get; init; }
 
-    public RunHeader Header => Run.Header;
+    public SenderHeader Header => Run.Header;
 
     public static ValueTask<Response<Manifest>> FetchAsync(ITransport transport, PeerRecord peer) => transport.GetAsync(
         peer, new RawMessage(MessageType.ManifestRequest),

@@ -16,7 +16,7 @@ internal readonly record struct PieceHash(ulong Current, ulong Initial)
 }
 
 /// <summary>Provides the hashes by which a download skips the pieces that the receiver already has.</summary>
-internal sealed class PieceHashes(ReplicaHistory history)
+internal sealed class PieceHashes(ReplicaLedgers ledgers)
 {
     /// <summary>The size of the range that one request covers. It is hashed while the receiver's timeout runs.</summary>
     public const int MaxRange = 256 << 20;
@@ -26,10 +26,10 @@ internal sealed class PieceHashes(ReplicaHistory history)
     /// <summary>The hash of each piece of the initial weights; empty if they are not known, or other weights have replaced them.</summary>
     public ulong[] Initial
     {
-        get => _start is { } start && history.Version is { Loads: 0 } version && version.InitialWeights == start.Weights
+        get => _start is { } start && ledgers.Version is { Loads: 0 } version && version.InitialWeights == start.Weights
             ? start.Hashes
             : [];
-        set => _start = new(history.Version.InitialWeights, value);
+        set => _start = new(ledgers.Version.InitialWeights, value);
     }
 
     public static ulong Of(ReadOnlySpan<byte> values) => XxHash3.HashToUInt64(values);

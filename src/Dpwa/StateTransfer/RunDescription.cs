@@ -6,7 +6,7 @@ namespace Dpwa.StateTransfer;
 
 /// <summary>
 /// What a worker needs to continue a run, besides the weights and their ledger, which has the progress and the learning-rate factor.
-/// A peer, a relay and a checkpoint all provide it, and <see cref="RunEntry"/> applies it.
+/// A peer, a relay and a checkpoint all provide it, and <see cref="Handover"/> applies it.
 /// </summary>
 /// <param name="Header">The run's ID, terms and method.</param>
 /// <param name="Members">The workers' counts, and the best and last checkpoints. For a final model, also its description.</param>
@@ -14,7 +14,7 @@ namespace Dpwa.StateTransfer;
 /// <param name="Schedules">See <see cref="ProgramPart.Schedules"/>.</param>
 /// <param name="History">See <see cref="ProgramPart.History"/>.</param>
 internal sealed record RunDescription(
-    RunHeader Header, MembershipMessage Members, Fingerprint[] Fingerprints, string Schedules = "", string History = "")
+    SenderHeader Header, MembershipMessage Members, Fingerprint[] Fingerprints, string Schedules = "", string History = "")
 {
     /// <summary>The maximum number of hashes in <see cref="Datasets"/>.</summary>
     public const int MaxDatasets = 128;
@@ -30,7 +30,7 @@ internal sealed record RunDescription(
         Untrusted.Require(fields is { Datasets.Count: <= MaxDatasets });
         MembershipMessage members = MembershipFormat.From(fields.Members);
         Fingerprint[] fingerprints = Fingerprint.From(fields.Fingerprints);
-        return new RunDescription(RunHeader.From(fields.Header), members, fingerprints, fields.Schedules, fields.History)
+        return new RunDescription(SenderHeader.From(fields.Header), members, fingerprints, fields.Schedules, fields.History)
         {
             Datasets = [.. fields.Datasets.Select(StableHash.From)],
             Origin = fields.Origin,

@@ -86,7 +86,7 @@ internal sealed class SnapshotClient(ITransport transport, Replica replica)
     private ModelInfo ReadAndValidate(ICall call, in FetchRequest request, long bytes)
     {
         ModelInfo info = SnapshotMessage.Read(call, _unvalidatedLedger).Model;
-        RunHeader.RequireModel(call, replica.Layout);
+        SenderHeader.RequireModel(call, replica.Layout);
         if (request.Sequence != 0 && request.Sequence != info.Sequence)
             throw call.Violation("sent different parameters than were requested");
 

@@ -14,9 +14,9 @@ namespace Dpwa.StateTransfer;
 /// </remarks>
 /// <param name="context">This worker.</param>
 /// <param name="replica">The shared state.</param>
-/// <param name="history">Its history.</param>
+/// <param name="ledgers">Its history.</param>
 /// <param name="hashes">Its hashes.</param>
-internal sealed class SnapshotServer(WorkerContext context, Replica replica, ReplicaHistory history, PieceHashes hashes)
+internal sealed class SnapshotServer(WorkerContext context, Replica replica, ReplicaLedgers ledgers, PieceHashes hashes)
 {
     private readonly Lock _lock = new();
 
@@ -75,8 +75,8 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
     private SnapshotMessage Describe(Snapshot snapshot)
     {
         if (snapshot.IsAnchor)
-            return new SnapshotMessage(history.Info with { Sequence = snapshot.Sequence }, history.AnchorLedger());
-        return new SnapshotMessage(history.InfoOf(snapshot, context.Now), snapshot.Ledger);
+            return new SnapshotMessage(ledgers.Info with { Sequence = snapshot.Sequence }, ledgers.AnchorLedger());
+        return new SnapshotMessage(ledgers.InfoOf(snapshot, context.Now), snapshot.Ledger);
     }
 
     /// <summary>Leases the requested snapshot, and counts it as being sent. Returns null and a reason if it cannot be sent.</summary>

@@ -15,7 +15,7 @@ internal readonly record struct RecordedStep(long Samples, double Gain);
 /// program trains on it, and <i>recorded</i> at the end of that step. Until then the ledger does not list its samples,
 /// so this class keeps them from being drawn again. Only the training thread calls the methods.
 /// </remarks>
-internal sealed class BatchQueue(WorkerContext context, ReplicaHistory history, LoopPlan plan)
+internal sealed class BatchQueue(WorkerContext context, ReplicaLedgers ledgers, LoopPlan plan)
 {
     /// <summary>Before its first step, a loop that reads ahead takes the batches of up to this many steps.</summary>
     private const long MaxLookahead = 8;
@@ -84,7 +84,7 @@ internal sealed class BatchQueue(WorkerContext context, ReplicaHistory history, 
         if (_drawn is not [.., { Plan.IsStream: true } last])
             throw new InvalidOperationException("No batch has been drawn from a stream.");
         _drawn.RemoveAt(_drawn.Count - 1);
-        history.ShardEnded(last.Plan, last.Shard, length);
+        ledgers.ShardEnded(last.Plan, last.Shard, length);
         _aheadOf = null;
     }
 
@@ -171,7 +171,7 @@ internal sealed class BatchQueue(WorkerContext context, ReplicaHistory history, 
         OwnSamples += samples;
         _skippedEarlier += skipped;
         Tally tally = Tally.OfLoss(loss) with { Samples = samples, Tokens = _tokensInStep, Skipped = skipped };
-        double gain = history.RecordBatches(_consumed, tally);
+        double gain = ledgers.RecordBatches(_consumed, tally);
 
         _consumed.Clear();
         _tokensInStep = 0;

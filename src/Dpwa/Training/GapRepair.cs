@@ -13,7 +13,7 @@ namespace Dpwa.Training;
 /// Most gaps close by themselves, because a packet was only late. So a worker reviews its gaps at intervals, and asks for those that were
 /// there the last time too. It does not ask if a peer lacks less: that model will be saved, so a slow receiver delays nobody.
 /// </remarks>
-internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, ReplicaHistory history)
+internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, ReplicaLedgers ledgers)
 {
     /// <summary>The requests after which a sample is abandoned. Its update may be one that the outlier filter always rejects.</summary>
     private const int MaxRequests = 3;
@@ -33,13 +33,13 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
     private long _requestedAsSaver;
 
     /// <inheritdoc cref="PeerCoverage.Best"/>
-    public BestCoverage BestPeer(Ledger own) => history.Peers.Best(own, heartbeats.View, _stepOfReviewBefore);
+    public BestCoverage BestPeer(Ledger own) => ledgers.Peers.Best(own, heartbeats.View, _stepOfReviewBefore);
 
     /// <summary>Reviews the gaps if that is due.</summary>
     /// <param name="ledger">A copy of the live ledger, which gets the same changes.</param>
     public void Review(Ledger ledger)
     {
-        bool isDue = history.Step >= _reviewedStep + ExchangesPerReview * context.Options.ExchangeEvery
+        bool isDue = ledgers.Step >= _reviewedStep + ExchangesPerReview * context.Options.ExchangeEvery
             && context.Now >= _reviewedAt + context.Options.Timeout;
 
         // At the end, waiting for late packets would cost more steps than repeating them.
@@ -51,7 +51,7 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
 
         _overdue.IntersectWith(ledger.Gaps);
         if (!isIdle)
-            history.LastingGaps.Observe(_overdue, ledger.Tolerance, history.Step);
+            ledgers.LastingGaps.Observe(_overdue, ledger.Tolerance, ledgers.Step);
         _overdue.ExceptWith(ledger.Repeats);
         if (!_overdue.IsEmpty)
             Decide(ledger);
@@ -61,7 +61,7 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
         _overdue.CopyFrom(ledger.Gaps);
         _overdue.ExceptWith(ledger.Repeats);
         _stepOfReviewBefore = _reviewedStep;
-        _reviewedStep = history.Step;
+        _reviewedStep = ledgers.Step;
         _reviewedAt = context.Now;
     }
 
@@ -99,8 +99,8 @@ internal sealed class GapRepair(WorkerContext context, Heartbeats heartbeats, Re
         _overdue.ExceptWith(abandoned);
         CountRequest(ledger.Gaps);
 
-        history.Repeat(_overdue, abandoned);
-        history.LiveLedger(ledger);
+        ledgers.Repeat(_overdue, abandoned);
+        ledgers.LiveLedger(ledger);
 
         // The request of a worker that is cut off is usually withdrawn when it returns.
         double steps = _overdue.Length / ledger.SamplesPerStep;

@@ -9,7 +9,7 @@ namespace Dpwa.Training;
 /// A program asks for a number of epochs or steps, but its model may come from a peer or a checkpoint, and then has a
 /// plan already. This class combines the program's <see cref="Request"/> with the plan in the live model's ledger.
 /// </remarks>
-internal sealed class LoopPlan(WorkerContext context, ReplicaHistory history, DataShard shard)
+internal sealed class LoopPlan(WorkerContext context, ReplicaLedgers ledgers, DataShard shard)
 {
     /// <summary>The training that the program has asked for; null if it has no plan.</summary>
     public PlanRequest? Request { get; private set; }
@@ -110,7 +110,7 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaHistory history, Da
     public void ReadLedger(bool keepsLength = true)
     {
         int worldSize = HasNoRank ? context.Peers.WorkerCount : shard.WorldSize;
-        history.EnsurePlan(Request!, shard.Rank, worldSize, context.Options.ExchangeEvery, keepsLength);
-        history.LiveLedger(Ledger);
+        ledgers.EnsurePlan(Request!, shard.Rank, worldSize, context.Options.ExchangeEvery, keepsLength);
+        ledgers.LiveLedger(Ledger);
     }
 }

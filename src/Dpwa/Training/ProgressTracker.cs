@@ -11,7 +11,7 @@ namespace Dpwa.Training;
 /// the peers' reports. The training thread calls the methods, and other threads read the properties for the status.
 /// </remarks>
 internal sealed class ProgressTracker(
-    WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, LoopPlan plan, DataShard shard)
+    WorkerContext context, Heartbeats heartbeats, ReplicaLedgers ledgers, LoopPlan plan, DataShard shard)
 {
     /// <summary>The number of steps, of all workers together, over which the status averages the loss.</summary>
     private const int LossWindow = 32;
@@ -27,7 +27,7 @@ internal sealed class ProgressTracker(
 
     private readonly Ledger _ledger = plan.Ledger;
     private readonly RemainingTime _remaining = new();
-    private readonly GapRepair _repair = new(context, heartbeats, history);
+    private readonly GapRepair _repair = new(context, heartbeats, ledgers);
     private readonly SchedulePosition _position = new();
     private RunMetrics _windowStart;
     private RunMetrics _beforeLastStep;
@@ -44,7 +44,7 @@ internal sealed class ProgressTracker(
     public double? Fraction => plan.Request is null ? null : _position.Value;
 
     /// <summary>The progress that a run of typical length would have after this model's steps.</summary>
-    public double AssumedFraction => Math.Min(1, history.Version.Clock / AssumedSteps);
+    public double AssumedFraction => Math.Min(1, ledgers.Version.Clock / AssumedSteps);
 
     /// <summary>Whether the progress is unknown, because the workers have yet to find the length of a stream.</summary>
     public bool AwaitsLength => plan.HasNoLength && _position.Value < MinProgress;
@@ -124,7 +124,7 @@ internal sealed class ProgressTracker(
             heartbeats.Publish(entry => entry with { DiscardedSamples = discarded });
 
         // Also use the count that a peer reports, so that the loop ends even if no exchange with it succeeds.
-        double coverage = members.Live.Where(peer => peer.Stage == RunStage.Training)
+        double coverage = members.Live.Where(peer => peer.Stage == MergeStage.Training)
             .Select(peer => Math.Max(ProgressInLedger(peer.Rank), ReportedProgress(peer)))
             .Append(own)
             .Min();

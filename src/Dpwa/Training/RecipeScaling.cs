@@ -16,7 +16,7 @@ internal readonly record struct Trainers(int Workers, double? Split, double? Rel
 /// learning rate. Workers come and go, so <see cref="Next"/> computes the factor again for each step. A factor that the
 /// user has set in the options replaces that of the rule.
 /// </remarks>
-internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, DataShard shard)
+internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats, ReplicaLedgers ledgers, DataShard shard)
 {
     /// <summary>After this progress, the factor falls only because the workers finish.</summary>
     public const double NearlyDone = 0.9;
@@ -53,7 +53,7 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
 
     private double? GivenFactor => context.Options.LearningRateFactor;
 
-    private bool IsSparse => heartbeats.Identity.Method == AnnouncedMethod.Sparse;
+    private bool IsSparse => heartbeats.OwnHeader.Method == AnnouncedMethod.Sparse;
 
     /// <summary>Returns the scale for the next step.</summary>
     /// <param name="kind">The optimizer.</param>
@@ -111,7 +111,7 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
         double limit = waits ? 1 : Rule.MaxFactor() / Rule.Factor();
 
         // The jump to a copied model is no step of the optimizer.
-        bool spansJump = history.Step - history.ReplacedAt < StepsInSlope;
+        bool spansJump = ledgers.Step - ledgers.ReplacedAt < StepsInSlope;
         return _boost.Next(spansJump ? double.NaN : slope.Value, limit);
     }
 

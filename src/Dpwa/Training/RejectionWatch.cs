@@ -23,7 +23,7 @@ internal sealed record Rejection(PeerRecord Peer, Failure Reason);
 /// still entering rejects nobody, so a misconfigured newcomer never ends a training. Any thread may call <see cref="Heard"/> and
 /// read <see cref="Phase"/>. The other members belong to the training thread.
 /// </remarks>
-internal sealed class RejectionWatch(WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaHistory history)
+internal sealed class RejectionWatch(WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaLedgers ledgers)
 {
     private readonly Lock _lock = new();
 
@@ -83,7 +83,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     }
 
     /// <summary>Notes the header of a peer's message.</summary>
-    public void Heard(PeerRecord peer, in RunHeader theirs)
+    public void Heard(PeerRecord peer, in SenderHeader theirs)
     {
         if (Phase == EntryPhase.Established)
             return;
@@ -98,7 +98,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         }
 
         // A peer whose run has ended may be left over from an earlier experiment.
-        if (theirs.Run.Precedence == RunPrecedence.Ended && own.Precedence != RunPrecedence.Returning)
+        if (theirs.Run.Precedence == IdPrecedence.Ended && own.Precedence != IdPrecedence.Returning)
             return;
 
         // Without a plan, only a peer's experiment can reject this worker. A large simulation must not store a million headers.
@@ -125,7 +125,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     {
         if (_phase != EntryPhase.Entering)
             return;
-        _commonStartEndsAt = history.Step == 0 ? context.Now + Arrival.SameStart : context.Now;
+        _commonStartEndsAt = ledgers.Step == 0 ? context.Now + Arrival.SameStart : context.Now;
         _firstMinuteEndsAt = context.Now + PeerRecord.TimeToStart;
         _phase = EntryPhase.FirstMinute;
         heartbeats.Experiments.HasEntered = true;
@@ -160,9 +160,9 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         return null;
     }
 
-    private void Remember(PeerRecord peer, in RunHeader theirs)
+    private void Remember(PeerRecord peer, in SenderHeader theirs)
     {
-        bool isAhead = Reconciler.HasStartedEarlier(ModelProgress.OfSteps(theirs.Step), ModelProgress.OfSteps(history.Step));
+        bool isAhead = Reconciler.HasStartedEarlier(ProgressKey.OfSteps(theirs.Step), ProgressKey.OfSteps(ledgers.Step));
         lock (_lock)
         {
             // Only the lead at the first meeting counts, because the peer trains on while this worker enters.
@@ -203,7 +203,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     /// <summary>Returns why this worker and a peer cannot train together; <c>default</c> if they can.</summary>
     private Failure ConflictWith(in Meeting meeting)
     {
-        RunHeader own = heartbeats.Header;
+        SenderHeader own = heartbeats.Header;
         if (own.Run.HasOtherNumberThan(meeting.Header.Run))
             return default;
 
@@ -218,10 +218,10 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         return new Failure(FailureKind.OtherRun, $"{refusal}. {ifPeerIsWrong}");
     }
 
-    private static bool AreHeadersInConflict(in RunHeader one, in RunHeader other) =>
+    private static bool AreHeadersInConflict(in SenderHeader one, in SenderHeader other) =>
         one.ConflictWith(other) is not null || one.Run.HasOtherCheckpointThan(other.Run) || one.HasOtherMethodThan(other);
 
-    private static Failure ExplainHeaders(in RunHeader own, in RunHeader theirs, string peer)
+    private static Failure ExplainHeaders(in SenderHeader own, in SenderHeader theirs, string peer)
     {
         if (own.ConflictWith(theirs) == RefusalReason.OtherModel)
             return new Failure(FailureKind.OtherModel, $"{peer} runs another model");
@@ -259,7 +259,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         if (index < 0)
             return third.HasJoined && third.HasStepped ? Authority.Overruled : Authority.Undecided;
 
-        RunHeader header = _judged[index].Header;
+        SenderHeader header = _judged[index].Header;
         bool isBeingCompared = heartbeats.Experiments.RefusalOf(third.Id, header) == RefusalReason.Busy;
         if (header.Phase == EntryPhase.Entering || isBeingCompared)
             return Authority.Undecided;
@@ -275,11 +275,11 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     /// <summary>In a program that trains several times, returns true if the peer has gone on without this worker.</summary>
     private bool IsTooLate(RunId own, PeerRecord peer, RunId theirs)
     {
-        if (!own.Precedes(theirs) || own.Precedence == RunPrecedence.Ended)
+        if (!own.Precedes(theirs) || own.Precedence == IdPrecedence.Ended)
             return false;
 
         // A worker that starts afresh has nothing to do with a program that has ended.
-        if (own.Precedence == RunPrecedence.Drawn && theirs.Precedence == RunPrecedence.Ended)
+        if (own.Precedence == IdPrecedence.Drawn && theirs.Precedence == IdPrecedence.Ended)
             return false;
 
         // A peer that took part in this worker's run has only finished it first.
@@ -296,5 +296,5 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     /// <param name="Incarnation">Its process.</param>
     /// <param name="Header">The header of its last message.</param>
     /// <param name="WasAhead">Whether its training was under way when this worker came.</param>
-    private readonly record struct Meeting(PeerRecord Peer, ulong Incarnation, RunHeader Header, bool WasAhead);
+    private readonly record struct Meeting(PeerRecord Peer, ulong Incarnation, SenderHeader Header, bool WasAhead);
 }

@@ -20,20 +20,20 @@ internal sealed class TrainingLoop
 
     private readonly WorkerContext _context;
     private readonly Heartbeats _heartbeats;
-    private readonly ReplicaHistory _history;
+    private readonly ReplicaLedgers _ledgers;
     private readonly DataShard _shard;
     private int _batchesWithoutStep;
 
-    public TrainingLoop(WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, DataShard shard)
+    public TrainingLoop(WorkerContext context, Heartbeats heartbeats, ReplicaLedgers ledgers, DataShard shard)
     {
         _context = context;
         _heartbeats = heartbeats;
-        _history = history;
+        _ledgers = ledgers;
         _shard = shard;
-        Plan = new LoopPlan(context, history, shard);
-        Batches = new BatchQueue(context, history, Plan);
-        Progress = new ProgressTracker(context, heartbeats, history, Plan, shard);
-        Scaling = new RecipeScaling(context, heartbeats, history, shard);
+        Plan = new LoopPlan(context, ledgers, shard);
+        Batches = new BatchQueue(context, ledgers, Plan);
+        Progress = new ProgressTracker(context, heartbeats, ledgers, Plan, shard);
+        Scaling = new RecipeScaling(context, heartbeats, ledgers, shard);
         Text = new PlanText(context, heartbeats, Plan, Scaling);
     }
 
@@ -60,23 +60,23 @@ internal sealed class TrainingLoop
         int rank = Plan.HasNoRank ? SampleSelector.NoRank : _shard.Rank;
         long ownRow = request.NewPlan(_shard.WorldSize, _context.Options.ExchangeEvery).Row;
         Batches.Begin(new SampleSelector(request, rank, _context.Id, ownRow));
-        _history.Peers.Clear();
-        Progress = new ProgressTracker(_context, _heartbeats, _history, Plan, _shard);
-        Scaling = new RecipeScaling(_context, _heartbeats, _history, _shard);
+        _ledgers.Peers.Clear();
+        Progress = new ProgressTracker(_context, _heartbeats, _ledgers, Plan, _shard);
+        Scaling = new RecipeScaling(_context, _heartbeats, _ledgers, _shard);
         Text = new PlanText(_context, _heartbeats, Plan, Scaling);
         _batchesWithoutStep = 0;
         _heartbeats.Declare(request.Terms, request.OwnSamples);
 
         // Workers may estimate the length slightly differently, so a peer's plan keeps its length. But a plan that the
         // model has at this point comes from a checkpoint, and the user may have added a few steps since.
-        RunTerms saved = _history.LiveLedger(copy: new Ledger()).Plan.Terms;
+        PlanTerms saved = _ledgers.LiveLedger(copy: new Ledger()).Plan.Terms;
         if (saved.Match(request.Terms) && saved.Length != request.Length)
             Plan.ReadLedger(keepsLength: false);
     }
 
     /// <summary>Returns true if the loop takes another step: samples are left, and the run has not ended.</summary>
     /// <exception cref="InvalidOperationException">The loop makes no steps, so it would never end.</exception>
-    public bool Continues(RunWatch watch)
+    public bool Continues(EndWatch watch)
     {
         watch.Check();
         Progress.Refresh();
@@ -145,9 +145,9 @@ internal sealed class TrainingLoop
         if (isLaterRunOfProgram || !hasCounterPerRank)
             return;
 
-        Ledger ledger = _history.SharedLedger(copy: new Ledger());
+        Ledger ledger = _ledgers.SharedLedger(copy: new Ledger());
         for (int rank = 0; rank < Ledger.Counters; rank++)
-            _heartbeats.History.Recount(rank, ledger.Steps[rank], ledger.Plan.Exists ? ledger.Tallies[rank].Samples : 0);
+            _heartbeats.Lifetime.Recount(rank, ledger.Steps[rank], ledger.Plan.Exists ? ledger.Tallies[rank].Samples : 0);
     }
 
     private void ReportProcessors()

@@ -71,7 +71,7 @@ public sealed partial class EstimateTextTests
 
     [Fact]
     public void The_estimate_is_available_as_json() => Snapshot.Matches(
-        "json-estimate", EstimateJson.Of(new RunEstimate(Lora)).ToJsonString(new JsonSerializerOptions { WriteIndented = true }));
+        "json-estimate", EstimateJson.Of(new TrialEstimate(Lora)).ToJsonString(new JsonSerializerOptions { WriteIndented = true }));
 
     [Fact]
     public void The_rows_are_those_of_the_guide()
@@ -91,7 +91,7 @@ public sealed partial class EstimateTextTests
     [InlineData(131, "up to 1,000")]
     [InlineData(1001, "above 1,000")]
     public void A_transfer_time_selects_its_row(double transferTime, string row) =>
-        Assert.Equal(row, PayOff.ForLink(new RunEstimate(Lora), new LinkTraffic(20, transferTime, null, null))!.Case);
+        Assert.Equal(row, PayOff.ForLink(new TrialEstimate(Lora), new LinkTraffic(20, transferTime, null, null))!.Case);
 
     [Fact]
     public void The_verdict_promises_a_gain_only_if_both_the_link_and_the_recipe_allow_it()
@@ -108,7 +108,7 @@ public sealed partial class EstimateTextTests
             Lora with { Method = "ad-psgd" },
         ];
 
-        IEnumerable<string> firstWords = trials.Select(trial => Verdict.Of(new RunEstimate(trial)).Split(' ', ',')[0]);
+        IEnumerable<string> firstWords = trials.Select(trial => Verdict.Of(new TrialEstimate(trial)).Split(' ', ',')[0]);
 
         Assert.Equal(["Yes", "Probably", "Probably", "Maybe", "Maybe", "Maybe", "Maybe", "Unknown"], firstWords);
         Assert.All(trials[1..], trial => Assert.DoesNotContain("twice", TextOf(trial)));
@@ -118,7 +118,7 @@ public sealed partial class EstimateTextTests
     public void Sgd_gets_its_own_row() => Assert.Equal(
         ["It uses SGD."], PayOff.ForRecipe(Lora with { Optimizer = OptimizerKind.Sgd }).Select(row => row.Case));
 
-    private static string TextOf(TrialReport trial) => new EstimateText(new RunEstimate(trial), new Ansi(isOn: false)).ToString();
+    private static string TextOf(TrialReport trial) => new EstimateText(new TrialEstimate(trial), new Ansi(isOn: false)).ToString();
 
     private static string Guide() =>
         File.ReadAllText(Path.Combine(Repository.Root, "docs", "guides", "will-it-pay-off.md")).ReplaceLineEndings("\n");

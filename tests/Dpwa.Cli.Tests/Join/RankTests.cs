@@ -249,7 +249,7 @@ public sealed class RankTests : VirtualRunTest, IDisposable
         File.Delete(_folder["a"]);
         relay.CloseIdle();
 
-        Assert.True(RunEndFile.TryRead(Files.EndOf("a"))!.HasCompletedBy);
+        Assert.True(EndFile.TryRead(Files.EndOf("a"))!.HasCompletedBy);
     }
 
     [Fact]
@@ -263,7 +263,7 @@ public sealed class RankTests : VirtualRunTest, IDisposable
         _ = Start(() => _first.LeaseKeeper.ReportEndAsync(RankAction.Complete, _first.Messages.Add, default));
         Cluster.Run(AWhile);
 
-        Assert.True(RunEndFile.TryRead(Files.EndOf(""))!.HasCompletedBy);
+        Assert.True(EndFile.TryRead(Files.EndOf(""))!.HasCompletedBy);
     }
 
     [Fact]
@@ -288,26 +288,26 @@ public sealed class RankTests : VirtualRunTest, IDisposable
     {
         RelayHost relay = StartRelay(Files, run =>
         {
-            ModelStore.Start(run, Files.ModelOf(run.Endpoint.Options.Run), AWhile);
+            RelayStore.Start(run, Files.ModelOf(run.Endpoint.Options.Run), AWhile);
             return ValueTask.CompletedTask;
         });
-        ModelReader first = Pull(1, "a");
+        PullClient first = Pull(1, "a");
         if (!isStillPulled)
             first.Dispose();
         Cluster.Run(TimeSpan.FromSeconds(0.1));
 
-        using ModelReader second = Pull(2, "b");
+        using PullClient second = Pull(2, "b");
 
-        Assert.Equal(expected, string.Join(' ', relay.Runs.Where(run => run.Relay.ModelStore is not null).Select(run => run.Name).Order()));
+        Assert.Equal(expected, string.Join(' ', relay.Runs.Where(run => run.Relay.RelayStore is not null).Select(run => run.Name).Order()));
 
-        ModelReader Pull(int machine, string run)
+        PullClient Pull(int machine, string run)
         {
             Directory.CreateDirectory(_folder[run]);
             File.WriteAllBytes(Files.EndOf(run), []);
             VirtualHost host = Cluster.StartHost(machine);
             DpwaOptions options = Options with { Run = run };
             var self = new RpcEndpoint(new("pull", "", 0), options, new PeerList([]), new Random(1), 0, host, WorkerLog.Of(options));
-            var reader = new ModelReader(self, Relay.Name, options.Timeout, () => host.ConnectAsync(Addresses[Server] with { Name = "" }));
+            var reader = new PullClient(self, Relay.Name, options.Timeout, () => host.ConnectAsync(Addresses[Server] with { Name = "" }));
             _ = Start(() => reader.DescribeAsync().AsTask());
             Cluster.Run(TimeSpan.FromSeconds(1));
             return reader;

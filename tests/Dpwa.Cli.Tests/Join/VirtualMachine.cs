@@ -14,7 +14,7 @@ internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, Work
 
     public LeaseKeeper LeaseKeeper { get; private set; } = null!;
 
-    public RunContacts Contacts => field ??= ContactsOf(options.Cluster);
+    public RankContacts Contacts => field ??= ContactsOf(options.Cluster);
 
     /// <summary>Returns its rank when the machine would start its worker.</summary>
     /// <param name="renewalsFail">true to renew the lease in the name of another cluster, which the run rejects.</param>
@@ -28,6 +28,6 @@ internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, Work
         return LeaseKeeper.Leases[0].Rank;
     }
 
-    private RunContacts ContactsOf(string cluster) =>
+    private RankContacts ContactsOf(string cluster) =>
         new(new(host, Name: "", options with { Cluster = cluster, TimeProvider = host }), [rendezvous], known: () => []);
 }

@@ -54,7 +54,7 @@ public sealed class QuietRunTests
         string output = Command.OutputOf(() =>
         {
             Console.SetError(Console.Out);
-            Array.ForEach(Events, new RunText(isVerbose).Show);
+            Array.ForEach(Events, new LaunchText(isVerbose).Show);
         });
         Console.SetError(errors);
         return output.ReplaceLineEndings("\n").TrimEnd().Split('\n');

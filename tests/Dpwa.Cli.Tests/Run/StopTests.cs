@@ -170,7 +170,7 @@ public sealed class StopTests : IAsyncDisposable
         await dpwa.Output.FirstAsync(line => line.EndsWith("| saving", StringComparison.Ordinal));
 
         Assert.True(run.IsStopping);
-        (StopOutcome outcome, _) = await RunStopper.StopAsync(Logs, grace: null, say: _ => _folder.Write("go", ""));
+        (StopOutcome outcome, _) = await LaunchStopper.StopAsync(Logs, grace: null, say: _ => _folder.Write("go", ""));
         Assert.Equal(StopOutcome.Stopped, outcome);
     }
 

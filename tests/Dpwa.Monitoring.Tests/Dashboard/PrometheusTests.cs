@@ -56,7 +56,7 @@ public sealed class PrometheusTests
     }
 
     private static ClusterView View(Workers workers) =>
-        Views.At(0, [.. workers.Connections.Select((worker, i) => ClusterMetricsTests.Running(worker.Status with { Sketch = [i, 1] }))]);
+        Views.At(0, [.. workers.Connections.Select((worker, i) => ClusterMetricsTests.Running(worker.Worker.View.Status with { Sketch = [i, 1] }))]);
 
     /// <summary>Returns the number of series that a query finds; −1 while the server is not ready.</summary>
     private static async Task<int> Count(HttpClient http, string query, CancellationToken ct)

@@ -13,18 +13,18 @@ namespace Dpwa.Monitoring.Tests.Dashboard;
 public sealed class RunTests : IDisposable
 {
     private readonly TemporaryFolder _folder = new();
-    private RunStore _store;
-    private RunRecorder _recorder;
+    private HistoryStore _store;
+    private HistoryRecorder _recorder;
 
     public RunTests()
     {
-        _store = RunStore.Open(Data);
+        _store = HistoryStore.Open(Data);
         _recorder = new(_store, "c", ["w1", "w2"]);
     }
 
     private string Data => _folder["runs.db"];
 
-    private RunHistory History => new RunReader(Data).History(1, 100)!;
+    private RecordedRun History => new HistoryReader(Data).History(1, 100)!;
 
     public void Dispose()
     {
@@ -37,7 +37,7 @@ public sealed class RunTests : IDisposable
     {
         JsonElement update = Add(0, Views.Silent("w1"), Views.Silent("w2"));
         Assert.Equal(("null", "waiting waiting"), (update.GetProperty("run").GetRawText(), States(update)));
-        Assert.Empty(new RunReader(Data).Runs());
+        Assert.Empty(new HistoryReader(Data).Runs());
     }
 
     [Fact]
@@ -146,18 +146,18 @@ public sealed class RunTests : IDisposable
     [Fact]
     public void A_long_run_is_downsampled_without_losing_exchanges()
     {
-        const int seconds = RunStore.MaxPoints * 5;
+        const int seconds = HistoryStore.MaxPoints * 5;
         _store.Begin("c", ["w1"], Views.Start);
-        IEnumerable<RunUpdate> updates = Enumerable
+        IEnumerable<PageUpdate> updates = Enumerable
             .Range(0, seconds)
-            .Select(s => new RunUpdate(
+            .Select(s => new PageUpdate(
                 Views.At(s, Views.Running("w1", step: s, loss: s)),
                 new(1, s, null, s, 1, null, null, 1, 0),
                 [new("w2", "w1", true, 0)],
                 []));
         _store.Write(1, updates);
 
-        RunHistory all = new RunReader(Data).History(1, RunStore.MaxPoints)!;
+        RecordedRun all = new HistoryReader(Data).History(1, HistoryStore.MaxPoints)!;
         Assert.Equal((8, seconds / 8, seconds), (all.Width, all.Times.Count, all.Cluster["averaged"].Sum()));
         // The mean loss of the first eight seconds (0 to 7), and the last clock of the run.
         Assert.Equal((3.5f, 3.5f, seconds - 1), (all.Workers[0].Loss[0], all.Cluster["loss"][0], all.Workers[0].Clock[^1]));
@@ -180,8 +180,8 @@ public sealed class RunTests : IDisposable
     public void Workers_that_keep_restarting_displace_no_run_of_another_title()
     {
         long earlier = _store.Begin("last month", ["w1"], Views.Start);
-        for (int i = 1; i <= RunStore.MaxRuns + 5; i++) _store.Begin("today", ["w1"], Views.Start.AddSeconds(i));
-        Assert.Contains(new RunReader(Data).Runs(), run => run.Id == earlier);
+        for (int i = 1; i <= HistoryStore.MaxRuns + 5; i++) _store.Begin("today", ["w1"], Views.Start.AddSeconds(i));
+        Assert.Contains(new HistoryReader(Data).Runs(), run => run.Id == earlier);
     }
 
     [Fact]
@@ -194,24 +194,24 @@ public sealed class RunTests : IDisposable
     [Fact]
     public void Only_the_newest_runs_and_events_stay()
     {
-        for (int i = 1; i <= RunStore.MaxRuns + 5; i++) _store.Begin("c", ["w1"], Views.Start.AddSeconds(i));
-        IReadOnlyList<StoredRun> runs = new RunReader(Data).Runs();
-        Assert.Equal((RunStore.MaxRuns, RunStore.MaxRuns + 5), (runs.Count, runs[0].Id));
-        Assert.Null(new RunReader(Data).History(1, 10));
+        for (int i = 1; i <= HistoryStore.MaxRuns + 5; i++) _store.Begin("c", ["w1"], Views.Start.AddSeconds(i));
+        IReadOnlyList<StoredRun> runs = new HistoryReader(Data).Runs();
+        Assert.Equal((HistoryStore.MaxRuns, HistoryStore.MaxRuns + 5), (runs.Count, runs[0].Id));
+        Assert.Null(new HistoryReader(Data).History(1, 10));
 
         IEnumerable<ClusterEvent> events = Enumerable
-            .Range(0, RunStore.MaxEvents + 10)
+            .Range(0, HistoryStore.MaxEvents + 10)
             .Select(i => new ClusterEvent(Views.Start, "w1", ClusterEventKind.Silent, $"{i}"));
         _store.Write(runs[0].Id, [new(Views.At(0), new(1, null, null, null, null, null, null, 0, 0), [], [.. events])]);
         Assert.Equal(
-            Enumerable.Range(10, RunStore.MaxEvents).Select(i => $"{i}"),
-            new RunReader(Data).History(runs[0].Id, 10)!.Events.Select(what => what.Text));
+            Enumerable.Range(10, HistoryStore.MaxEvents).Select(i => $"{i}"),
+            new HistoryReader(Data).History(runs[0].Id, 10)!.Events.Select(what => what.Text));
     }
 
     [Fact]
     public void Two_dashboards_cannot_write_to_one_file() =>
         Assert.Contains(
-            "Another dashboard is using", Assert.Throws<LaunchException>(() => RunStore.Open(Data)).Message, StringComparison.Ordinal);
+            "Another dashboard is using", Assert.Throws<LaunchException>(() => HistoryStore.Open(Data)).Message, StringComparison.Ordinal);
 
     [Theory]
     [InlineData("CREATE TABLE note (text TEXT)", "does not contain runs")]
@@ -223,7 +223,7 @@ public sealed class RunTests : IDisposable
         if (sql is null) File.WriteAllText(file, new string('x', 4096));
         else Run(file, sql);
         byte[] before = File.ReadAllBytes(file);
-        Assert.Contains(expected, Assert.Throws<LaunchException>(() => RunStore.Open(file)).Message, StringComparison.Ordinal);
+        Assert.Contains(expected, Assert.Throws<LaunchException>(() => HistoryStore.Open(file)).Message, StringComparison.Ordinal);
         Assert.Equal(before, File.ReadAllBytes(file));
     }
 
@@ -237,7 +237,7 @@ public sealed class RunTests : IDisposable
     private void Restart(params string[] workers)
     {
         _store.Dispose();
-        _store = RunStore.Open(Data);
+        _store = HistoryStore.Open(Data);
         _recorder = new(_store, "c", workers);
     }
 

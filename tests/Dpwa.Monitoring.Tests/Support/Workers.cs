@@ -61,7 +61,7 @@ internal sealed class Workers : IAsyncDisposable
             Assert.All(_plans, plan => Assert.True(plan.MoveNext()));
             Average();
         }
-        while (Connections.Any(worker => worker.Status.SecondsLeft is null));
+        while (Connections.Any(worker => worker.Worker.View.Status.SecondsLeft is null));
     }
 
     public async ValueTask DisposeAsync() => await Task.WhenAll(Connections.Select(n => n.DisposeAsync().AsTask()));

@@ -30,7 +30,7 @@ public sealed class ProgressTests
     [InlineData(0.001, 259_200.0, "0%", "about 3 days left")]
     public void Progress_values_are_rounded(double done, double? seconds, string percent, string? left)
     {
-        var progress = new RunProgress(done, seconds);
+        var progress = new ClusterProgress(done, seconds);
 
         Assert.Equal((percent, left), (progress.Percent, progress.TimeLeft));
     }

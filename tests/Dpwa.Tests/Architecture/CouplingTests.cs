@@ -62,11 +62,11 @@ public sealed partial class CouplingTests : IDisposable
     [Fact]
     public void Only_wiring_code_takes_a_bag_of_parts()
     {
-        string[] bags = [typeof(WorkerParts).FullName!, typeof(ModelParts).FullName!, typeof(MethodParts).FullName!];
+        string[] bags = [typeof(WorkerParts).FullName!, typeof(BoundParts).FullName!, typeof(MethodParts).FullName!];
         IEnumerable<string> takers = _library.Types
             .Where(type => type.Methods.SelectMany(method => method.Parameters).Any(given => bags.Contains(given.ParameterType.FullName)))
             .Select(type => type.Name);
-        Assert.Equal(["MethodFactory", "ModelParts", "OneWayWiring", "TrainerWiring", "WorkerParts"], takers.Order(StringComparer.Ordinal));
+        Assert.Equal(["MethodFactory", "BoundParts", "OneWayWiring", "TrainerWiring", "WorkerParts"], takers.Order(StringComparer.Ordinal));
     }
 
     public void Dispose() => _library.Dispose();

@@ -15,7 +15,7 @@ public sealed class FrontDoorTests : IDisposable
         "StepInput", "ScalingMode", "Slope", "StepReport",
         "PlanRequest", "DataKind", "LengthUnit", "DrawnBatch",
         "Fingerprint", "FingerprintKind", "DataHashes", "StableHash", "ProgramPart",
-        "ModelTensor", "TensorKind", "RunLength",
+        "ListedTensor", "TensorKind", "PlanLength",
     ];
 
     /// <summary>The functions that both languages need, and that know no worker.</summary>

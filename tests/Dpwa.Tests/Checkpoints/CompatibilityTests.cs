@@ -87,7 +87,7 @@ public sealed class CompatibilityTests : IDisposable
     {
         string path = description is null ? OldFiles.PathOf(OldFiles.BeforeSchema, Kept) : Rewritten(Kept, "dpwa.relay", _ => description);
         using RelayedFleet fleet = FleetThatKeeps(path);
-        Assert.False(fleet.Relay.ModelStore!.CanContinue);
+        Assert.False(fleet.Relay.RelayStore!.CanContinue);
         Assert.True(fleet.File.TryDescribe() is { Manifest.IsWeightsOnly: true, Progress: null });
 
         Assert.Equal(WeightsIn(path), Pull(fleet, machine: 1));
@@ -96,7 +96,7 @@ public sealed class CompatibilityTests : IDisposable
 
         Assert.Equal(0, worker.StepsTaken);
         Assert.Contains("dpwa pull", worker.Error);
-        Assert.True(fleet.Relay.ModelStore.SaveAndStop());
+        Assert.True(fleet.Relay.RelayStore.SaveAndStop());
         Assert.Equal(File.ReadAllBytes(path), File.ReadAllBytes(fleet.File.Newest));
     }
 
@@ -149,7 +149,7 @@ public sealed class CompatibilityTests : IDisposable
         VirtualHost host = fleet.Cluster.StartHost(machine);
         var options = new DpwaOptions { LoggerFactory = fleet.Logs };
         var self = new RpcEndpoint(new("pull", "", 0), options, new PeerList([]), new Random(1), 0, host, WorkerLog.Of(options));
-        using var reader = new ModelReader(self, Relay.Name, options.Timeout, () => host.ConnectAsync(fleet.RelayAddress));
+        using var reader = new PullClient(self, Relay.Name, options.Timeout, () => host.ConnectAsync(fleet.RelayAddress));
         float[]? weights = null;
         fleet.Cluster.Events.Watch(ReadAsync());
         fleet.RunUntil(() => weights is not null);
@@ -158,7 +158,7 @@ public sealed class CompatibilityTests : IDisposable
         async ValueTask ReadAsync()
         {
             Manifest manifest = (await reader.DescribeAsync()).Value!;
-            var copy = new ModelCopy(self, manifest);
+            var copy = new PassiveCopy(self, manifest);
             Assert.False((await reader.ReadAsync(manifest, copy, (_, _) => { }, () => true)).Exists);
             weights = KeptModel.WeightsOf(copy.Memory);
         }

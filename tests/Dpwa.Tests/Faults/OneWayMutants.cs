@@ -54,7 +54,7 @@ internal static class OneWayMutants
         ["the last changes are not merged"] = ("sparse", module =>
             Argument(Method(module, typeof(MethodRunner), nameof(MethodRunner.Finish)), "takesChanges", 0)),
         ["the ledger never leaves its worker"] = ("sparse", module =>
-            Removes(Method(module, typeof(ReplicaHistory), nameof(ReplicaHistory.JoinLedgers)), "CopyFrom")),
+            Removes(Method(module, typeof(ReplicaLedgers), nameof(ReplicaLedgers.JoinLedgers)), "CopyFrom")),
         ["a push keeps its weight"] = ("gosgd", module =>
             EachResult(Method(module, typeof(GoSgd), "Push"), nameof(WeightBlock.SendToOne), 0)),
         ["a push goes to a peer without a stream"] = ("gosgd", module =>

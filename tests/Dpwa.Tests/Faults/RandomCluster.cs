@@ -113,7 +113,7 @@ internal sealed class RandomCluster
         return isFar || (filter.CanJudge && filter.TimesUsual(distance * distance) > limit);
     }
 
-    private long Round(int worker) => _cluster[worker].Worker.History.Step;
+    private long Round(int worker) => _cluster[worker].Worker.Ledgers.Step;
 
     private void TrainUntil(int seconds, Func<string?> problem)
     {

@@ -104,7 +104,7 @@ internal sealed class Trainers
     /// <summary>Checks that a worker's ledger has only steps that were taken, or all of them.</summary>
     public void CheckLedger(int worker, bool isComplete)
     {
-        Ledger ledger = Cluster[worker].Worker.History.LiveLedger(new());
+        Ledger ledger = Cluster[worker].Worker.Ledgers.LiveLedger(new());
         for (int other = 0; other < _plan.Workers; other++)
         {
             if (ledger.Steps[other] > _steps[other] || (isComplete && ledger.Steps[other] < _steps[other]))
@@ -170,7 +170,7 @@ internal sealed class Trainers
         _changes[worker]?.Invoke();
         (_changes[worker], _steps[worker]) = (null, _steps[worker] + 1);
         process.Trained();
-        (OneWayChecker? oneWay, float work) = (process.OneWay, node.Worker.History.LiveLedger(new()).ContainedSteps);
+        (OneWayChecker? oneWay, float work) = (process.OneWay, node.Worker.Ledgers.LiveLedger(new()).ContainedSteps);
         Cluster.UpdateWait(worker, _loss, result =>
         {
             if (node.Host.IsDown)

@@ -3,6 +3,7 @@ using Dpwa.FinalMerge;
 using Dpwa.Monitoring;
 using Dpwa.Simulation;
 using Dpwa.Tests.Shared;
+using Dpwa.Tests.Support;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Wire;

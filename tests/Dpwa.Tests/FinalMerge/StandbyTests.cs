@@ -3,6 +3,7 @@ using Dpwa.FinalMerge;
 using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Tests.Shared;
+using Dpwa.Tests.Support;
 using static Dpwa.Tests.FinalMerge.SparseFleet;
 using Worker = Dpwa.Tests.FinalMerge.SparseFleet.Worker;
 
@@ -17,7 +18,7 @@ public sealed class StandbyTests : IDisposable
 
     public StandbyTests() => _fleet.Cluster.RescueFolder = _folder["rescue"];
 
-    private EndedRun Saver => _fleet[0].Dpwa.Worker.Ended!;
+    private PostMergeDuties Saver => _fleet[0].Dpwa.Worker.Ended!;
 
     public void Dispose()
     {

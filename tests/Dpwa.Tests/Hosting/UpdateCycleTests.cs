@@ -94,7 +94,7 @@ public class UpdateCycleTests
         UpdateResult first = cluster.UpdateWait(0, useless);
         Assert.Equal((UpdateOutcome.Skipped, 0d), (first.Outcome, first.Factor));
         Assert.Contains("this step has no exchange", first.Reason, StringComparison.Ordinal);
-        Assert.Equal((1d, 1L), (cluster[0].Worker.History.Version.Clock, cluster[0].Worker.History.Step));
+        Assert.Equal((1d, 1L), (cluster[0].Worker.Ledgers.Version.Clock, cluster[0].Worker.Ledgers.Step));
         Assert.Equal(double.MaxValue, cluster[0].Worker.Model!.Parts.Replica.Newest!.Loss);
 
         // Only the loss passed to UpdateWait is invalid. The snapshot that has arrived waits for the next step.

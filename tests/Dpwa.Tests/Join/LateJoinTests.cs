@@ -32,14 +32,14 @@ public class LateJoinTests
         AssertHas(cluster, 2, source);
         Snapshot published = cluster[source].Worker.Model!.Parts.Replica.Newest!;
         Assert.Equal((published.Version.Clock, 4, published.Length), (result.Clock, result.Step, result.Bytes));
-        Assert.Equal((result.Clock, result.Step), (cluster[2].Worker.History.Version.Clock, cluster[2].Worker.History.Step));
+        Assert.Equal((result.Clock, result.Step), (cluster[2].Worker.Ledgers.Version.Clock, cluster[2].Worker.Ledgers.Step));
         AssertNothingIsHeld(cluster);
 
         // From now on, it exchanges like any other worker.
         cluster.UpdateSend(2, 1);
         cluster.Run(Timeout);
         Assert.Equal(UpdateOutcome.Averaged, cluster.UpdateWait(2, 1).Outcome);
-        Assert.Equal(5, cluster[2].Worker.History.Step);
+        Assert.Equal(5, cluster[2].Worker.Ledgers.Step);
     }
 
     [Fact]
@@ -82,7 +82,7 @@ public class LateJoinTests
         Assert.Equal([1f, 2f, 3f], Enumerable.Range(0, 3).Select(i => cluster.Model(i).Values()[0]));
         Assert.All(
             Enumerable.Range(0, 3),
-            i => Assert.Equal((0.0, 0L), (cluster[i].Worker.History.Version.Clock, cluster[i].Worker.History.Step)));
+            i => Assert.Equal((0.0, 0L), (cluster[i].Worker.Ledgers.Version.Clock, cluster[i].Worker.Ledgers.Step)));
     }
 
     [Fact]
@@ -214,7 +214,7 @@ public class LateJoinTests
         Assert.False(result.HasModel);
         Assert.Contains("did not respond", result.Reason, StringComparison.Ordinal);
         Assert.Equal(3, (int)((cluster.Now - began) / cluster.PeerTimeout));
-        Assert.Equal(0, cluster[1].Worker.History.Step);
+        Assert.Equal(0, cluster[1].Worker.Ledgers.Step);
     }
 
     /// <summary>A tunnel or a mapped port accepts a connection even if nothing is behind it.</summary>
@@ -266,7 +266,7 @@ public class LateJoinTests
 
         Assert.Contains("has the invalid step count", Join(cluster, 1).Reason, StringComparison.Ordinal);
 
-        Assert.Equal(0, cluster[1].Worker.History.Step);
+        Assert.Equal(0, cluster[1].Worker.Ledgers.Step);
     }
 
     [Theory]

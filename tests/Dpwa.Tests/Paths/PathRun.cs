@@ -2,6 +2,7 @@ using Dpwa.Progress;
 using Dpwa.Simulation;
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Simulation;
+using Dpwa.Tests.Support;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Dpwa.Tests.Paths;

@@ -66,7 +66,7 @@ public class OutlierFilterTests
     [Fact]
     public void A_peer_that_has_jumped_alone_or_was_an_outlier_before_is_rejected_sooner()
     {
-        ModelDistance nearer = Between(Own, [1.3, 1, 1]);
+        PeerDistance nearer = Between(Own, [1.3, 1, 1]);
         Assert.Equal(CommitOutcome.Applied, Experienced(Own).Judge(nearer, Peer));
         Assert.Equal(CommitOutcome.Rejected, Experienced(Own).Judge(nearer, Peer with { PeerHasJumped = true }));
         Assert.Equal(CommitOutcome.Applied, Experienced(Own).Judge(nearer, Peer with { PeerHasJumped = true, HasJumped = true }));
@@ -132,6 +132,6 @@ public class OutlierFilterTests
         return filter;
     }
 
-    private static ModelDistance Between(double[] own, double[] peer) =>
+    private static PeerDistance Between(double[] own, double[] peer) =>
         new(own.Zip(peer, (a, b) => (a - b) * (a - b)).Sum(), own.Sum(a => a * a), peer.Sum(b => b * b));
 }

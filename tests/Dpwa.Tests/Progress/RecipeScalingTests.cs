@@ -181,7 +181,7 @@ public sealed class RecipeScalingTests
     {
         using var run = new Team(4, Sparse) { Slope = progress => progress < 0.3 ? Downhill : new Slope(1) };
         run.Start(..).Until(0.29);
-        run.BeforeScale = dpwa => dpwa.Worker.Parts.Model!.Parts.Replica.History.Load();
+        run.BeforeScale = dpwa => dpwa.Worker.Parts.Model!.Parts.Replica.Ledgers.Load();
         run.Until(0.4);
 
         run.AssertFactor(5, from: 0.29, to: 0.4);

@@ -6,7 +6,7 @@ namespace Dpwa.Tests.Progress;
 public sealed class SchedulePaceTests
 {
     /// <summary>Ten epochs of 100 steps for each of four workers, with three batches in a step.</summary>
-    private static readonly RunLength Run = new(Steps: 1000, Epochs: 10, Stretch: 4, Accumulation: 3);
+    private static readonly PlanLength Run = new(Steps: 1000, Epochs: 10, Stretch: 4, Accumulation: 3);
 
     [Theory]
     [InlineData(null, 10, true, 1)]

@@ -83,8 +83,8 @@ public class ReconcilerTests
     [Fact]
     public void Until_the_link_is_measured_sparse_gossip_puts_a_copy_off_for_ten_packets()
     {
-        ModelHistory loser = Model(100, 100);
-        ModelHistory winner = Model(100, 900);
+        Contender loser = Model(100, 100);
+        Contender winner = Model(100, 900);
         Situation at = Packet with { IsMeasuringLink = true, IgnoredPackets = 9 };
         Assert.Equal(KeepOwn, Reconciler.Decide(loser, winner, at));
         Assert.Equal(Average, Reconciler.Decide(winner, loser, at));
@@ -96,8 +96,8 @@ public class ReconcilerTests
     [InlineData(901, true)]
     public void A_lead_of_over_an_eighth_is_no_tie(uint steps, bool wins)
     {
-        ModelHistory first = Model(800);
-        ModelHistory second = Model(0, steps);
+        Contender first = Model(800);
+        Contender second = Model(0, steps);
         AssertVerdict(wins ? KeepOwn : Adopt, second, first, Packet with { IgnoredPackets = 10_000 });
         Assert.Equal(wins, Reconciler.HasOvertaken(second.Ledger, copy: first.Ledger));
         Assert.Equal(!wins, Reconciler.AddsSteps(second.Ledger, copy: first.Ledger));
@@ -109,8 +109,8 @@ public class ReconcilerTests
     [InlineData(129, true)]
     public void The_staleness_bound_also_applies_to_the_relay_and_to_a_final_model(uint lead, bool isFar)
     {
-        ModelHistory behind = Model(100, 100);
-        ModelHistory ahead = Model(100, 100 + lead);
+        Contender behind = Model(100, 100);
+        Contender ahead = Model(100, 100 + lead);
         Assert.Equal(isFar, Reconciler.CopiesRelay(behind.Ledger.KnownSteps, ahead.Progress, Swap));
         Assert.Equal(isFar, Reconciler.IsFarAheadOfFinal(ahead.Ledger, behind.Progress, Merge));
         Assert.Equal(isFar, Reconciler.HasTrainedApart(ahead.Ledger, behind.Ledger, Swap));
@@ -119,8 +119,8 @@ public class ReconcilerTests
     [Fact]
     public void Sparse_gossip_copies_after_a_shorter_outage_unless_the_link_flaps_or_is_slow_or_weights_were_loaded()
     {
-        ModelHistory own = Model(160, 100);
-        ModelHistory peer = Model(100, 300);
+        Contender own = Model(160, 100);
+        Contender peer = Model(100, 300);
         AssertVerdict(Average, own, peer, Swap);
         AssertVerdict(Adopt, own, peer, Packet);
         AssertVerdict(Average, own with { StepsOfLastCopy = 200 }, peer, Packet);
@@ -143,8 +143,8 @@ public class ReconcilerTests
     [InlineData(200, true)]
     public void A_peer_that_has_trained_as_long_only_lacks_the_steps_of_a_worker_that_has_returned(double clock, bool copies)
     {
-        ModelHistory healthy = Model(100, 300, 300) with { Version = new ModelVersion { Clock = clock } };
-        ModelHistory first = Model(300, 300, 300) with { Version = new ModelVersion { Clock = 300 } };
+        Contender healthy = Model(100, 300, 300) with { Version = new ModelVersion { Clock = clock } };
+        Contender first = Model(300, 300, 300) with { Version = new ModelVersion { Clock = 300 } };
         AssertVerdict(copies ? Adopt : Average, healthy, first, Swap);
     }
 
@@ -162,7 +162,7 @@ public class ReconcilerTests
     {
         Situation at = Swap with { Options = new DpwaOptions { Bootstrap = BootstrapSource.None } };
         AssertVerdict(Average, Model(0), Model(0, 5000), at);
-        Assert.False(Reconciler.CopiesRelay(knownSteps: 0, ModelProgress.OfSteps(5000), at));
+        Assert.False(Reconciler.CopiesRelay(knownSteps: 0, ProgressKey.OfSteps(5000), at));
     }
 
     [Theory]
@@ -170,8 +170,8 @@ public class ReconcilerTests
     [InlineData(41, false)]
     public void The_initial_weights_of_rank_0_win_unless_others_are_clearly_ahead(uint ofOthers, bool firstWins)
     {
-        ModelHistory first = Model(0) with { Version = new ModelVersion { InitialWeights = new(1, 1), IsFromFirst = true } };
-        ModelHistory other = Model(0, ofOthers) with { Version = new ModelVersion { InitialWeights = new(3, 3) } };
+        Contender first = Model(0) with { Version = new ModelVersion { InitialWeights = new(1, 1), IsFromFirst = true } };
+        Contender other = Model(0, ofOthers) with { Version = new ModelVersion { InitialWeights = new(3, 3) } };
         AssertVerdict(firstWins ? KeepOwn : Adopt, first, other, Packet);
     }
 
@@ -180,8 +180,8 @@ public class ReconcilerTests
     [InlineData(129, true)]
     public void Workers_that_share_a_step_counter_may_lag_by_the_staleness_bound_and_take_late_packets(uint missed, bool copies)
     {
-        ModelHistory behind = Model(1000);
-        ModelHistory ahead = Model(1000 + missed);
+        Contender behind = Model(1000);
+        Contender ahead = Model(1000 + missed);
         AssertVerdict(copies ? Adopt : Average, behind, ahead, Swap);
         Assert.Equal(copies ? Adopt : Average, Reconciler.Decide(behind, ahead, Packet));
         Assert.Equal(Average, Reconciler.Decide(ahead, behind, Packet));
@@ -192,8 +192,8 @@ public class ReconcilerTests
     [InlineData(43, true)]
     public void A_worker_that_has_lost_its_peers_counts_those_whose_steps_it_lacks(uint missedOfEach, bool copies)
     {
-        ModelHistory returning = Model(100, 100, 100, 101);
-        ModelHistory peer = Model(100 + missedOfEach, 100 + missedOfEach, 100 + missedOfEach, 100);
+        Contender returning = Model(100, 100, 100, 101);
+        Contender peer = Model(100 + missedOfEach, 100 + missedOfEach, 100 + missedOfEach, 100);
         AssertVerdict(copies ? Adopt : Average, returning, peer, Packet with { LiveWorkers = 1 });
     }
 
@@ -220,7 +220,7 @@ public class ReconcilerTests
     [Fact]
     public void The_final_merge_allows_a_complete_model_the_lag_of_a_slow_link()
     {
-        (ModelHistory early, ModelHistory late) = (Completed(Model(100, 100)), Completed(Model(100, 400)));
+        (Contender early, Contender late) = (Completed(Model(100, 100)), Completed(Model(100, 400)));
         AssertVerdict(Adopt, early, late, Merge);
         AssertVerdict(Average, early, late, Merge with { StepsPerTransfer = 60 });
     }
@@ -228,7 +228,7 @@ public class ReconcilerTests
     [Fact]
     public void Lost_packets_count_only_in_the_final_merge_and_not_against_a_residual()
     {
-        ModelHistory slowReceiver = Model(500, 500);
+        Contender slowReceiver = Model(500, 500);
         slowReceiver.Ledger.Received[1] = 100;
         Situation merge = Packet with { Occasion = Occasion.FinalMerge };
         AssertVerdict(Average, slowReceiver, Model(500, 500), Packet);
@@ -239,7 +239,7 @@ public class ReconcilerTests
     [Fact]
     public void The_final_merge_leaves_out_a_model_that_has_missed_most_messages()
     {
-        ModelHistory incomplete = Model(500, 501) with { Version = new ModelVersion { IsIncomplete = true } };
+        Contender incomplete = Model(500, 501) with { Version = new ModelVersion { IsIncomplete = true } };
         AssertVerdict(Adopt, incomplete, Model(500, 500), Merge);
         AssertVerdict(Average, incomplete, Model(500, 500), Swap);
     }
@@ -271,7 +271,7 @@ public class ReconcilerTests
         for (int pair = 0; pair < 100_000; pair++)
         {
             Situation at = RandomSituation(random);
-            (ModelHistory one, ModelHistory other) = RandomPair(random);
+            (Contender one, Contender other) = RandomPair(random);
             ExchangeAction verdict = Reconciler.Decide(one, other, at);
             verdicts[verdict] = verdicts.GetValueOrDefault(verdict) + 1;
             Assert.Equal(Mirrored(verdict), Reconciler.Decide(other, one, at));
@@ -294,8 +294,8 @@ public class ReconcilerTests
         {
             Situation at = RandomSituation(random);
             uint steps = (uint)random.Next(1, 2000);
-            ModelHistory behind = Model(steps);
-            ModelHistory ahead = Model(steps + (uint)random.Next(1, 2000));
+            Contender behind = Model(steps);
+            Contender ahead = Model(steps + (uint)random.Next(1, 2000));
             ExchangeAction ofBehind = Reconciler.Decide(behind, ahead, at);
             ExchangeAction ofAhead = Reconciler.Decide(ahead, behind, at);
             copies += ofBehind == Adopt ? 1 : 0;
@@ -309,7 +309,7 @@ public class ReconcilerTests
     }
 
     /// <summary>Asserts the verdict for one side, and its mirror image for the other.</summary>
-    private static void AssertVerdict(ExchangeAction expected, ModelHistory own, ModelHistory peer, Situation at)
+    private static void AssertVerdict(ExchangeAction expected, Contender own, Contender peer, Situation at)
     {
         Assert.Equal(expected, Reconciler.Decide(own, peer, at));
         Assert.Equal(Mirrored(expected), Reconciler.Decide(peer, own, at));
@@ -323,15 +323,15 @@ public class ReconcilerTests
     };
 
     /// <summary>Returns a model that contains a number of steps of each rank.</summary>
-    private static ModelHistory Model(params uint[] steps)
+    private static Contender Model(params uint[] steps)
     {
         var ledger = new Ledger();
         steps.CopyTo(ledger.Steps);
         steps.CopyTo(ledger.Received);
-        return new ModelHistory(Version: default, ledger);
+        return new Contender(Version: default, ledger);
     }
 
-    private static ModelHistory Completed(ModelHistory model)
+    private static Contender Completed(Contender model)
     {
         var request = new PlanRequest(DataKind.Divided, LengthUnit.Epochs, 1, Samples: 64, Batch: 2);
         var planned = new Ledger();
@@ -343,7 +343,7 @@ public class ReconcilerTests
     }
 
     /// <summary>Judges a packet after more steps, in each of which another may have been ignored. Each side measures its link.</summary>
-    private static ExchangeAction DecideLater(ModelHistory model, int rank, ModelHistory peer, Situation at, Random random)
+    private static ExchangeAction DecideLater(Contender model, int rank, Contender peer, Situation at, Random random)
     {
         var ledger = new Ledger();
         ledger.CopyFrom(model.Ledger);
@@ -378,15 +378,15 @@ public class ReconcilerTests
     /// <summary>
     /// Returns two models with a common past, which may be empty. Ranks 0 and 2 have then trained one, 1 and 3 the other.
     /// </summary>
-    private static (ModelHistory, ModelHistory) RandomPair(Random random)
+    private static (Contender, Contender) RandomPair(Random random)
     {
         uint common = (uint)(random.Next(2) * random.Next(300));
         int scale = 1 << random.Next(11);
         return (Next(side: 0), Next(side: 1));
 
-        ModelHistory Next(int side)
+        Contender Next(int side)
         {
-            ModelHistory model =
+            Contender model =
                 Model([.. Enumerable.Range(0, 4).Select(rank => common + (uint)(rank % 2 == side ? random.Next(scale) : 0))]);
             if (random.Next(8) == 0)
                 model.Ledger.Received[1 - side] /= 2;

@@ -10,17 +10,17 @@ public sealed class MissedClockTests
     private const int Workers = 2;
     private const int Peer = 1;
 
-    private readonly ReplicaHistory _history = new(counter: 0) { Method = MethodKind.Sparse };
+    private readonly ReplicaLedgers _ledgers = new(counter: 0) { Method = MethodKind.Sparse };
     private readonly Ledger _ofPeer = new();
 
     [Fact]
     public void Each_step_that_arrives_makes_up_for_a_lost_one()
     {
         Receive(lost: 21, arrived: 1);
-        Assert.Equal(20.0 / Workers, _history.MissedClock);
+        Assert.Equal(20.0 / Workers, _ledgers.MissedClock);
 
         Receive(lost: 0, arrived: 20);
-        Assert.Equal(0, _history.MissedClock);
+        Assert.Equal(0, _ledgers.MissedClock);
     }
 
     [Fact]
@@ -29,31 +29,31 @@ public sealed class MissedClockTests
         for (int packet = 0; packet < 1000; packet++)
             Receive(lost: 3, arrived: 1);
 
-        Assert.Equal(32, _history.MissedClock);
+        Assert.Equal(32, _ledgers.MissedClock);
     }
 
     [Fact]
     public void An_outlier_among_the_packets_ends_the_allowance()
     {
         Receive(lost: 50, arrived: 1);
-        _history.Distrust(Peer);
+        _ledgers.Distrust(Peer);
 
-        Assert.Equal(0, _history.MissedClock);
+        Assert.Equal(0, _ledgers.MissedClock);
     }
 
     [Fact]
     public void The_next_training_begins_without_an_allowance()
     {
         Receive(lost: 50, arrived: 1);
-        _history.Synced(isReplaced: true);
+        _ledgers.Synced(isReplaced: true);
 
-        Assert.Equal(0, _history.MissedClock);
+        Assert.Equal(0, _ledgers.MissedClock);
     }
 
     /// <summary>Receives a packet that stands for the peer's latest steps, after the packets of some earlier ones were lost.</summary>
     private void Receive(uint lost, uint arrived)
     {
         _ofPeer.Steps[Peer] += lost + arrived;
-        _history.Received(new ModelInfo { NewSteps = (Peer, arrived) }, _ofPeer, Workers);
+        _ledgers.Received(new ModelInfo { NewSteps = (Peer, arrived) }, _ofPeer, Workers);
     }
 }

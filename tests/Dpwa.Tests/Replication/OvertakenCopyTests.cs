@@ -14,14 +14,14 @@ public class OvertakenCopyTests
     public void A_copy_is_dropped_if_the_model_is_ahead_by_more_than_a_tie(uint ownSteps, long stepsAfterwards)
     {
         var layout = ParameterLayout.Flat(8);
-        var history = new ReplicaHistory(counter: 0);
+        var ledgers = new ReplicaLedgers(counter: 0);
         var policies = new WorkerPolicies(new DpwaOptions(), layout);
-        using var replica = new Replica(new SnapshotStore(layout), history, policies, now: () => TimeSpan.Zero);
+        using var replica = new Replica(new SnapshotStore(layout), ledgers, policies, now: () => TimeSpan.Zero);
 
         Adopt(replica, rank: 0, ownSteps);
         Adopt(replica, rank: 1, steps: 800);
 
-        Assert.Equal(stepsAfterwards, history.ContainedSteps);
+        Assert.Equal(stepsAfterwards, ledgers.ContainedSteps);
     }
 
     private static void Adopt(Replica replica, int rank, uint steps)

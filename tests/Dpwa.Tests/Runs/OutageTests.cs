@@ -1,5 +1,6 @@
 using Dpwa.Monitoring;
 using Dpwa.Progress;
+using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Runs;
 

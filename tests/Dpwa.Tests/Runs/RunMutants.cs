@@ -20,12 +20,12 @@ internal static class RunMutants
     public static readonly Dictionary<string, (string Scenario, Action<ModuleDefinition> Mutate)> All = new()
     {
         ["a state transfer keeps the loser's samples"] = ("everything", module =>
-            Argument(Method(module, typeof(ReplicaHistory), "Combine"), "isReplaced", 0)),
+            Argument(Method(module, typeof(ReplicaLedgers), "Combine"), "isReplaced", 0)),
         ["leaving ends the run"] = ("crash, leave", LeavingEndsTheRun),
         ["stale weights count half"] = ("sleep", module =>
             Returns(Method(module, typeof(Reconciler), nameof(Reconciler.Decide)), (int)ExchangeAction.Average)),
         ["a copy has no grace"] = ("slow joiner", module =>
-            Returns(Method(module, typeof(ModelHistory), "get_" + nameof(ModelHistory.Grace)), 0)),
+            Returns(Method(module, typeof(Contender), "get_" + nameof(Contender.Grace)), 0)),
         ["the schedule waits for exchanges"] = ("every 16", module => Returns(Method(module, typeof(SchedulePosition), "Remember"), null)),
         ["a peer relay connects nobody"] = ("NAT, own data", module =>
             Returns(Method(module, typeof(Dialer), "set_ThroughPeerRelay"), null)),
@@ -38,7 +38,7 @@ internal static class RunMutants
         ["the saver does not stay for the relay"] = ("keeping relay", module =>
             Returns(Method(module, typeof(FinalOffer), nameof(FinalOffer.IsAwaited)), 0)),
         ["a packet brings its sender's whole ledger"] = ("relay down", module =>
-            Returns(Method(module, typeof(ReplicaHistory), "get_" + nameof(ReplicaHistory.IsSparse)), 0)),
+            Returns(Method(module, typeof(ReplicaLedgers), "get_" + nameof(ReplicaLedgers.IsSparse)), 0)),
         ["nobody repeats lost samples"] = ("flapping link", module => Returns(Method(module, typeof(GapRepair), "Request"), null)),
         ["every gap is worth a copy"] = ("flapping link", module =>
             Returns(Method(module, typeof(Reconciler), "HasFailedAgain"), 0)),
@@ -78,7 +78,7 @@ internal static class RunMutants
     /// <summary>Inserts <c>if (heartbeats.View.Gone.Length != 0) return true;</c>.</summary>
     private static void LeavingEndsTheRun(ModuleDefinition module)
     {
-        MethodDefinition isEnding = Method(module, typeof(RunWatch), "get_" + nameof(RunWatch.IsEnding));
+        MethodDefinition isEnding = Method(module, typeof(EndWatch), "get_" + nameof(EndWatch.IsEnding));
         Instruction view = isEnding.Body.Instructions.First(Calls("get_" + nameof(Heartbeats.View))),
             goOn = Instruction.Create(OpCodes.Nop);
         After(

@@ -32,7 +32,7 @@ internal sealed class SimulatedRun : IDisposable
     private readonly List<NetworkPartition> _partitions = [];
     private readonly Dictionary<int, (float[], CheckpointState)> _checkpoints = [];
     private readonly (int Batch, double Slowdown, int OwnSamples)[] _machines;
-    private readonly List<(RunStage, bool HoldsModel)> _fatalStages;
+    private readonly List<(MergeStage, bool HoldsModel)> _fatalStages;
     private readonly Dictionary<SimulatedWorker, int> _copies = [];
     private readonly DpwaOptions _options;
     private readonly NetworkShape _shape;
@@ -53,7 +53,7 @@ internal sealed class SimulatedRun : IDisposable
             _machines[_random.Next(_worldSize)].Slowdown = 100;
         (_shape, _hub) = (Choose(scenario.Shapes), _random.Next(_worldSize));
         _fatalStages = !Scenario.KillsAtStages ? []
-            : [.. _random.GetItems([(RunStage.Finished, false), (RunStage.Saver, false), (RunStage.Saver, true)], 2)];
+            : [.. _random.GetItems([(MergeStage.Finished, false), (MergeStage.Saver, false), (MergeStage.Saver, true)], 2)];
 
         // A plan in steps is twice as long if the worker with the largest batches founds it.
         int padded = (int)(scenario.TransferSteps * StepTime.TotalSeconds * SlowBytesPerSecond / sizeof(float));
@@ -162,7 +162,7 @@ internal sealed class SimulatedRun : IDisposable
         for (TimeSpan end = TimeSpan.FromMinutes(5) + 50 * Scenario.Steps * StepTime; Cluster.Now < end && (_pending > 0 || Running.Any());)
         {
             Cluster.Run(StepTime);
-            if (_relay?.ModelStore?.Saved is { Run: > 0 } saved && saved != Kept.LastOrDefault()?.Offer)
+            if (_relay?.RelayStore?.Saved is { Run: > 0 } saved && saved != Kept.LastOrDefault()?.Offer)
                 Kept.Add(KeptModel.Read(KeptPath, _relay));
             if (!IsConnected())
                 _disturbedAt = Cluster.Now;
@@ -192,9 +192,9 @@ internal sealed class SimulatedRun : IDisposable
     {
         if (_copies.GetValueOrDefault(worker) < (_copies[worker] = RunChecker.CopiesOf(worker)))
             Disruptions.Add(new(Cluster.Now, Workers: 0));
-        if (Scenario.RelayKeeps && worker.Dpwa.Worker.Parts.Model!.Parts is { Replica.Newest: { } published, History: var history })
+        if (Scenario.RelayKeeps && worker.Dpwa.Worker.Parts.Model!.Parts is { Replica.Newest: { } published, Ledgers: var ledgers })
         {
-            long lacked = RunChecker.LackedBy(KeptModel.WeightsOf(published), history.SharedLedger(new()).Samples);
+            long lacked = RunChecker.LackedBy(KeptModel.WeightsOf(published), ledgers.SharedLedger(new()).Samples);
             MostLackedByWorker = Math.Max(MostLackedByWorker, lacked);
         }
 
@@ -216,7 +216,7 @@ internal sealed class SimulatedRun : IDisposable
     /// <summary>Called whenever the record of a worker has changed.</summary>
     public void Reached(SimulatedWorker worker, WorkerEntry entry)
     {
-        (RunStage, bool) stage = (entry.Stage, entry.HoldsModel);
+        (MergeStage, bool) stage = (entry.Stage, entry.HoldsModel);
         if (!worker.IsRunning || Running.Any(other => other.Rank < worker.Rank) || !_fatalStages.Remove(stage))
             return;
 
@@ -311,14 +311,14 @@ internal sealed class SimulatedRun : IDisposable
             return;
         _relay = Cluster.StartRelay(RelayIndex, new() { Discovery = new() { Gossip = _worldSize } });
         if (Scenario.RelayKeeps)
-            ModelStore.Start(_relay, new(KeptPath), interval: 30 * StepTime);
+            RelayStore.Start(_relay, new(KeptPath), interval: 30 * StepTime);
     }
 
     private void Strike(RunFault fault)
     {
         // The main process is the most interesting victim.
         SimulatedWorker[] running = [.. Running];
-        SimulatedWorker[] leaders = [.. running.Where(worker => Inside.RecordOf(worker.Dpwa).View.Self.Stage == RunStage.Saver)];
+        SimulatedWorker[] leaders = [.. running.Where(worker => Inside.RecordOf(worker.Dpwa).View.Self.Stage == MergeStage.Saver)];
         if (running.Length == 0)
             return;
         SimulatedWorker victim = Choose(leaders.Length > 0 ? leaders : running);

@@ -121,7 +121,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
         }
 
         IsTraining = false;
-        HadCompleteModel = Dpwa.Worker.Parts.History is { IsSparse: true } clock && clock.SharedLedger(new()).IsFull;
+        HadCompleteModel = Dpwa.Worker.Parts.Ledgers is { IsSparse: true } clock && clock.SharedLedger(new()).IsFull;
         if (IsRunning && !IsLeaving)
         {
             LastWeights = [.. Weights];

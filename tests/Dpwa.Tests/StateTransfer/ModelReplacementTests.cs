@@ -220,7 +220,7 @@ public class ModelReplacementTests
     private static void Resume(VirtualCluster cluster, int worker, double clock)
     {
         cluster.Model(worker).Values().Fill(Trained);
-        cluster[worker].Worker.History.Restore(new(clock, (long)clock), ledger: null);
+        cluster[worker].Worker.Ledgers.Restore(new(clock, (long)clock), ledger: null);
     }
 
     private static void Train(VirtualCluster cluster, int[] workers, int steps)

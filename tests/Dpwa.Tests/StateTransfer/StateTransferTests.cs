@@ -1,5 +1,6 @@
 using Dpwa.Monitoring;
 using Dpwa.Tests.FinalMerge;
+using Dpwa.Tests.Support;
 using static System.Numerics.Tensors.TensorPrimitives;
 using static Dpwa.Tests.FinalMerge.SparseFleet;
 

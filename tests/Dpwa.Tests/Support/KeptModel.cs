@@ -12,7 +12,7 @@ internal sealed record KeptModel(float[] Weights, Ledger Ledger, ModelOffer Offe
 {
     public static KeptModel Read(string path, Relay relay)
     {
-        ModelCopy copy = null!;
+        PassiveCopy copy = null!;
         KeptFile.Load(path, manifest => copy = new(relay.Endpoint, manifest));
         return new(WeightsOf(copy.Memory), copy.Ledger, copy.Offer);
     }

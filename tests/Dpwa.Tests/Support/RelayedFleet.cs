@@ -65,7 +65,7 @@ internal sealed class RelayedFleet : IDisposable
 
     public PolicyOptions Policies { get; set; } = new() { OutlierFilter = false };
 
-    public ModelOffer Saved => Relay.ModelStore!.Saved;
+    public ModelOffer Saved => Relay.RelayStore!.Saved;
 
     public void StartRelay() => StartRelay(0);
 
@@ -74,7 +74,7 @@ internal sealed class RelayedFleet : IDisposable
         var options = new DpwaOptions { Run = _options.Run, Discovery = new() { Gossip = RelayIndex }, LoggerFactory = Logs };
         Relays[number] = Cluster.StartRelay(RelayIndex + number, options);
         if (_keeps && number == 0)
-            ModelStore.Start(Relay, File, Interval);
+            RelayStore.Start(Relay, File, Interval);
     }
 
     public PollingWorker Start(int rank) => Start(rank, options => options);

@@ -31,7 +31,7 @@ internal readonly record struct WireMessage
 
     // The run header.
     public RunId Run { get; init; }
-    public RunTerms Terms { get; init; }
+    public PlanTerms Terms { get; init; }
     public ulong Fingerprint { get; init; }
     public AnnouncedMethod Method { get; init; }
     public ulong Step { get; init; }
@@ -91,7 +91,7 @@ internal readonly record struct WireMessage
             Request = envelope.Request,
             BodyLength = envelope.BodyLength,
             Run = runHeader.Fixed<RunId>(),
-            Terms = runHeader.Fixed<RunTerms>(),
+            Terms = runHeader.Fixed<PlanTerms>(),
             Fingerprint = runHeader.Fixed<ulong>(),
             Method = runHeader.Fixed<AnnouncedMethod>(),
             Step = runHeader.Fixed<ulong>(),

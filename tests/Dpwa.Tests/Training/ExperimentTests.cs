@@ -142,7 +142,7 @@ public sealed class ExperimentTests
         DpwaCheckpoint.Load(folder["checkpoint"], resumed.Dpwa);
         fleet.RunUntil(() => resumed.StepsTaken > 0);
 
-        Assert.Contains(resumed.Dpwa.Worker.Entry.Experiment.Published, one => one.Name == "rate");
+        Assert.Contains(resumed.Dpwa.Worker.Handover.Experiment.Published, one => one.Name == "rate");
     }
 
     [Fact]

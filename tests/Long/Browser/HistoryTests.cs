@@ -33,9 +33,9 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
     public async Task Past_runs_are_shown_and_compared()
     {
         using var folder = new TemporaryFolder();
-        using (var store = RunStore.Open(folder["runs.db"]))
+        using (var store = HistoryStore.Open(folder["runs.db"]))
         {
-            var recorder = new RunRecorder(store, "dpwa.yaml", ["w1", "w2"]);
+            var recorder = new HistoryRecorder(store, "dpwa.yaml", ["w1", "w2"]);
             foreach (int life in (int[])[1, 2])
             {
                 for (int s = 0; s < 90; s++)
@@ -161,8 +161,8 @@ public sealed class HistoryTests(Chromium chromium) : IClassFixture<Chromium>
         using var folder = new TemporaryFolder();
         await using DashboardServer server = await Start(folder);
         await server.WatchAsync(Rounds(1, 0), TestContext.Current.CancellationToken);
-        using var store = RunStore.Open(folder["elsewhere.db"]);
-        var recorder = new RunRecorder(store, "dpwa.yaml", ["w1", "w2"]);
+        using var store = HistoryStore.Open(folder["elsewhere.db"]);
+        var recorder = new HistoryRecorder(store, "dpwa.yaml", ["w1", "w2"]);
         string[] told =
         [
             .. Enumerable

@@ -63,13 +63,13 @@ public sealed class LostLogsTests : CommandTest
     public void A_run_keeps_its_directory_and_its_joined_runs_when_the_logs_are_deleted()
     {
         TestLimits.NeedsLinux();
-        using var first = RunDirectory.Claim(Logs, TimeSpan.Zero);
+        using var first = LogDirectory.Claim(Logs, TimeSpan.Zero);
         first.UseConfig(Folder["dpwa.yaml"]);
-        using var joined = RunDirectory.Claim(Logs, TimeSpan.Zero, "w2");
+        using var joined = LogDirectory.Claim(Logs, TimeSpan.Zero, "w2");
 
         Directory.Delete(Logs, recursive: true);
 
-        Assert.Throws<LaunchException>(() => RunDirectory.Claim(Logs, TimeSpan.Zero));
-        Assert.Equal([joined.Location], RunDirectory.Joined(Logs));
+        Assert.Throws<LaunchException>(() => LogDirectory.Claim(Logs, TimeSpan.Zero));
+        Assert.Equal([joined.Location], LogDirectory.Joined(Logs));
     }
 }

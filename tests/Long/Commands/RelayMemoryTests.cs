@@ -42,13 +42,13 @@ public sealed class RelayMemoryTests : TokenTest
         using var fleet = new RelayedFleet(workers: 2);
         fleet.StartAll();
         fleet.RunUntil(() => fleet.Saved != default);
-        ModelCopy small = null!;
+        PassiveCopy small = null!;
         KeptFile.Load(fleet.File.Newest, manifest => small = new(fleet.Relay.Endpoint, manifest));
 
         var layout = ParameterLayout.Flat(ModelBytes / sizeof(float));
         RunDescription description = small.Manifest.Run with { Header = small.Manifest.Header with { Fingerprint = layout.Fingerprint } };
-        var large = new ModelCopy(fleet.Relay.Endpoint, small.Manifest with { Layout = layout, Run = description });
-        large.Publish(large.Manifest, small.History.Info, small.Ledger);
+        var large = new PassiveCopy(fleet.Relay.Endpoint, small.Manifest with { Layout = layout, Run = description });
+        large.Publish(large.Manifest, small.Ledgers.Info, small.Ledger);
         foreach (string run in Runs)
             folder.ModelOf(run).Save(large);
     }

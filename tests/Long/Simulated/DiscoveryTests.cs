@@ -18,7 +18,7 @@ public sealed class DiscoveryTests : IDisposable
 
         Assert.All(mesh.Workers, worker => Assert.Contains(worker.Peers, peer => peer.Exchanges > 0));
         Assert.All(mesh.Workers, worker => Assert.DoesNotContain(worker.Peers, peer => peer.Endpoint.Length == 0));
-        Assert.Equal(Enumerable.Range(0, 200), mesh.Workers.Select(worker => worker.Shard.Rank));
+        Assert.Equal(Enumerable.Range(0, 200), mesh.Workers.Select(worker => worker.Rank));
         Assert.Equal(_logs.Of(nameof(LogMessages.DifferentInitialWeights)), _logs.Warnings);
     }
 

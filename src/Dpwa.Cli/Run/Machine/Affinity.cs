@@ -7,7 +7,7 @@ namespace Dpwa.Cli.Run.Machine;
 
 /// <summary>Starts processes on certain CPUs, and finds the CPUs that this process may use.</summary>
 /// <remarks>
-/// <see cref="RunPlan"/> divides this process's CPUs among the workers, and <c>WorkerProcess</c> starts each worker
+/// <see cref="LaunchPlan"/> divides this process's CPUs among the workers, and <c>WorkerProcess</c> starts each worker
 /// on its share. On Linux, the starting thread pins itself for a moment, so that the child inherits the share. On Windows,
 /// the child is pinned right after its start. If the system refuses, the worker runs unpinned.
 /// </remarks>

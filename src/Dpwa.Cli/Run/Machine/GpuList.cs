@@ -8,7 +8,7 @@ namespace Dpwa.Cli.Run.Machine;
 
 /// <summary>The NVIDIA GPUs that this process may use, named as in <c>CUDA_VISIBLE_DEVICES</c>.</summary>
 /// <remarks>
-/// <see cref="RunPlan"/> gives each worker a consecutive part of the list through that variable. If the variable is not set
+/// <see cref="LaunchPlan"/> gives each worker a consecutive part of the list through that variable. If the variable is not set
 /// for this process, the GPUs are counted from the driver's device files, or else with <c>nvidia-smi</c>.
 /// </remarks>
 internal sealed record GpuList(IReadOnlyList<string> Devices)

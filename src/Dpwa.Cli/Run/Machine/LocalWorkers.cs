@@ -12,7 +12,7 @@ internal sealed record WorkerLocations(
 /// <summary>Finds the workers that belong to this machine.</summary>
 /// <remarks>
 /// All machines of a run read the same configuration, and each must start only its own workers. Unless the user names them,
-/// <see cref="RunPlan"/> calls this class, which resolves each worker's host and compares the result with this machine's
+/// <see cref="LaunchPlan"/> calls this class, which resolves each worker's host and compares the result with this machine's
 /// addresses.
 /// </remarks>
 /// <param name="say">Receives a message for the user if a host is unknown.</param>

@@ -14,10 +14,10 @@ internal abstract record LaunchEvent
     public DateTimeOffset Time { get; init; } = TimeProvider.System.GetUtcNow();
 }
 
-internal sealed record RunPlanned(RunPlan Plan) : LaunchEvent;
+internal sealed record LaunchPlanned(LaunchPlan Plan) : LaunchEvent;
 
 /// <summary>The join command for other machines. It is shown only on the user's console, never in a log.</summary>
-internal sealed record RunInvites(Invitation Invitation) : LaunchEvent;
+internal sealed record InvitationReady(Invitation Invitation) : LaunchEvent;
 
 /// <summary>A message of the launcher for the user.</summary>
 /// <param name="Name">The name of the event in JSON.</param>
@@ -32,7 +32,7 @@ internal sealed record Notice(string Name, string Text, LogLevel Level = LogLeve
 }
 
 /// <summary>The run continues in the background.</summary>
-internal sealed record RunDetached(RunDirectory Directory) : LaunchEvent;
+internal sealed record LaunchDetached(LogDirectory Directory) : LaunchEvent;
 
 /// <param name="Restarts">0 for the first start.</param>
 internal sealed record WorkerStarted(string Worker, int ProcessId, CpuSet? Cpus, int Restarts) : LaunchEvent;
@@ -43,7 +43,7 @@ internal sealed record WorkerOutput(string Worker, string Text, bool IsError) : 
 internal sealed record WorkerBars(string Worker, IReadOnlyList<string> Bars, bool IsError) : LaunchEvent;
 
 /// <summary>The progress of all workers together; null while none of them reports one.</summary>
-internal sealed record RunProgressed(RunProgress? Progress) : LaunchEvent
+internal sealed record ProgressChanged(ClusterProgress? Progress) : LaunchEvent
 {
     /// <summary>Whether a worker of this machine has taken a step, with or without a plan.</summary>
     public bool HasStepped { get; init; }
@@ -81,7 +81,7 @@ internal sealed record WorkerResult(string Name, WorkerOutcome Outcome, int Exit
     public ProgramLanguage Language { get; init; } = ProgramLanguage.Unknown;
 
     /// <summary>The report for the relays if the worker's last run is suspended, or has ended and is saved; otherwise, null.</summary>
-    public RankAction? RunEnd { get; init; }
+    public RankAction? EndProtocol { get; init; }
 
     /// <inheritdoc cref="Hosting.WorkerMark.Unfinished"/>
     public bool IsRunUnfinished { get; init; }

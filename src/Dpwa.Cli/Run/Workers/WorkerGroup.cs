@@ -10,7 +10,7 @@ namespace Dpwa.Cli.Run.Workers;
 /// Linux and macOS, they are stopped even if this process is killed.
 /// </summary>
 /// <remarks>
-/// <see cref="RunSupervisor"/> creates one group and calls <see cref="RunAsync"/> once. Each worker runs concurrently in a
+/// <see cref="LaunchSupervisor"/> creates one group and calls <see cref="RunAsync"/> once. Each worker runs concurrently in a
 /// <see cref="WorkerProcess"/>, which reads its settings from the group. Stopping has two stages, which signal handlers and
 /// timers trigger from other threads: <see cref="Stop"/> signals the workers and starts the grace period, and
 /// <see cref="Kill"/> ends it. Events pass through a queue, so a slow console never blocks a worker.
@@ -189,7 +189,7 @@ internal sealed class WorkerGroup : IDisposable
     public void Raise(params IReadOnlyList<LaunchEvent> events)
     {
         // A console that is behind would only show outdated states of a bar.
-        bool isProgress = events[0] is WorkerBars { Bars.Count: > 0 } or RunProgressed;
+        bool isProgress = events[0] is WorkerBars { Bars.Count: > 0 } or ProgressChanged;
         if (isProgress && _events.Unwritten >= MaxBehind) return;
 
         _events.Add(events, mayBeLeftOut: events[0] is WorkerOutput);

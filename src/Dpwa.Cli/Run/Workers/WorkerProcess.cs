@@ -125,7 +125,7 @@ internal sealed class WorkerProcess
             return new WorkerResult(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
             {
                 Language = ProgramLanguage.Of(_spec.Command),
-                RunEnd = hasExitedWell && (Has(WorkerMark.Saves) || end is RankAction.Suspend) ? end : null,
+                EndProtocol = hasExitedWell && (Has(WorkerMark.Saves) || end is RankAction.Suspend) ? end : null,
                 IsRunUnfinished = Has(WorkerMark.Unfinished),
                 HasFailedAsSaver = outcome is WorkerOutcome.Failed && Has(WorkerMark.Saves) && remoteSaver is null,
                 IsModelSaved = _group.Reports?.IsModelSaved(Name) is true,

@@ -11,7 +11,7 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Methods.AdPsgd;
 
 /// <summary>
-/// The training thread's side of <see cref="ModelSwap"/>: it starts the swaps, and syncs the live model with their results.
+/// The training thread's side of <see cref="SnapshotSwap"/>: it starts the swaps, and syncs the live model with their results.
 /// </summary>
 /// <remarks>
 /// A step begins by starting a swap, which runs in the background while the program computes its gradient. The step ends with
@@ -43,7 +43,7 @@ internal sealed class AdPsgdMethod : IMethod
 
     public AdPsgdMethod(
         WorkerContext context, Replica replica, LiveModel live, WorkerPolicies policies, DecisionLog decisions, StepResults results,
-        LocalSteps steps, ModelSwap swaps, StepExchange exchange, SnapshotCatchUp catchUp)
+        LocalSteps steps, SnapshotSwap swaps, StepExchange exchange, SnapshotCatchUp catchUp)
     {
         _context = context;
         _replica = replica;
@@ -68,7 +68,7 @@ internal sealed class AdPsgdMethod : IMethod
 
     public string Name => GossipMethods.AdPsgd;
 
-    public ModelSwap Swaps { get; }
+    public SnapshotSwap Swaps { get; }
 
     public StepExchange Exchange { get; }
 

@@ -51,8 +51,8 @@ internal sealed class SyncJob : IDeviceJob
     public ReadOnlySpan<DeviceTransfer> Begin()
     {
         if (_target is not null)
-            _replica.History.MergeIntoLive(_target.Ledger);
-        _replica.History.LiveLedger(_ledger);
+            _replica.Ledgers.MergeIntoLive(_target.Ledger);
+        _replica.Ledgers.LiveLedger(_ledger);
         _loss = _live.Loss;
         return _target is null ? _readOnly : _correctAndRead;
     }

@@ -18,8 +18,8 @@ namespace Dpwa.Methods.OneWay;
 /// ends, however long it takes. Meanwhile, the worker publishes nothing. If the download fails, the next step creates an anchor again.
 /// </remarks>
 internal sealed class AnchorDownload(
-    WorkerContext context, Replica replica, ReplicaHistory history, ModelComparison comparison, ModelTransfer transfer,
-    DecisionLog decisions, StepResults results, RunEntry entry, MethodRunner runner, bool isShared)
+    WorkerContext context, Replica replica, ReplicaLedgers ledgers, PeerComparison comparison, SnapshotDownload transfer,
+    DecisionLog decisions, StepResults results, Handover handover, MethodRunner runner, bool isShared)
 {
     private static readonly Response<ModelInfo> Canceled = new(new Failure(FailureKind.Leaving, "the download was canceled"));
 
@@ -139,14 +139,14 @@ internal sealed class AnchorDownload(
     /// <summary>Runs a download during the training, and reports its outcome.</summary>
     private async Task CatchUpAsync(PeerRecord peer, DownloadRequest request)
     {
-        ModelInfo own = history.Info;
+        ModelInfo own = ledgers.Info;
         TimeSpan began = context.Now;
         Response<ModelInfo> copied = await RunAsync(peer, request).ConfigureAwait(false);
         if (copied.IsSuccess)
         {
             results.Add(results.Of(copied.Value, factor: 1, began, replica.Layout.PayloadLength));
             decisions.Met(ExchangeAction.Adopt, own, copied.Value, _discarded);
-            entry.BeginFetch(peer.Id);
+            handover.BeginFetch(peer.Id);
         }
         else if (!copied.Failure.IsNormal)
         {
@@ -173,7 +173,7 @@ internal sealed class AnchorDownload(
     {
         if (!isShared)
             return false;
-        ModelInfo own = history.Info;
+        ModelInfo own = ledgers.Info;
         bool haveJustStarted = Reconciler.HaveJustStarted(own, source, comparison.Situation);
         if (!haveJustStarted || !own.Version.InitialWeights.DifferFrom(source.Version.InitialWeights))
             return false;
@@ -266,11 +266,11 @@ internal sealed class AnchorDownload(
 
     private bool IsWorthAdopting(DownloadedModel model, DownloadRequest request)
     {
-        ModelInfo own = history.Info;
+        ModelInfo own = ledgers.Info;
         if (own.Step == 0 || IsModelLost || request.IsUnconditional)
             return true;
 
-        return Reconciler.AddsSteps(history.SharedLedger(new Ledger()), model.Ledger)
+        return Reconciler.AddsSteps(ledgers.SharedLedger(new Ledger()), model.Ledger)
             || own.Version.InitialWeights.DifferFrom(model.Info.Version.InitialWeights);
     }
 
@@ -288,7 +288,7 @@ internal sealed class AnchorDownload(
         // The last fragments lack what the source has missed, even if this worker has received it.
         if (_ledger.Plan == model.Ledger.Plan)
             _ledger.Gaps.UnionWith(model.Ledger.Gaps);
-        _discarded = DiscardedSteps.Of(history.LiveLedger(new Ledger()), _ledger);
+        _discarded = DiscardedSteps.Of(ledgers.LiveLedger(new Ledger()), _ledger);
         Response<ModelInfo> result = transfer.Adopt(isShared ? model with { Ledger = _ledger } : model);
         if (!result.IsSuccess)
             return result;

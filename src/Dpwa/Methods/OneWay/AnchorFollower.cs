@@ -33,7 +33,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     /// <summary>The ledger of the current packet.</summary>
     private readonly Ledger _packetLedger = new();
     private Target? _target;
-    private ReplicaHistory? _history;
+    private ReplicaLedgers? _ledgers;
     private long _bytesLeftToHold;
     private double _cycleEndsAt;
     private volatile bool _isIntact;
@@ -64,14 +64,14 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     }
 
     /// <summary>Applies all packets from now on, and counts their steps in the clock of the complete copy.</summary>
-    public void Follow(ReplicaHistory history)
+    public void Follow(ReplicaLedgers ledgers)
     {
         lock (_lock)
         {
-            _history = history;
-            history.Method = MethodKind.Sparse;
+            _ledgers = ledgers;
+            ledgers.Method = MethodKind.Sparse;
             if (_target is not null)
-                history.MergeIntoShared(_contents);
+                ledgers.MergeIntoShared(_contents);
             Release(static _ => true);
 
             // The changes so far were measured against memory that had not arrived yet.
@@ -86,7 +86,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         {
             _isIntact = false;
             _target = null;
-            _history = null;
+            _ledgers = null;
             Release(static _ => true);
         }
     }
@@ -115,7 +115,7 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
             if (!_isIntact)
                 return;
 
-            bool isDownloading = _history is null;
+            bool isDownloading = _ledgers is null;
             bool isAccepted = isDownloading ? TryHold(origin, packet) : TryApply(origin, packet);
             if (!isAccepted)
                 Stop();
@@ -185,14 +185,14 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
             return false;
 
         _heard.Steps[origin.Counter] = Math.Max(_heard.Steps[origin.Counter], _packetLedger.Steps[origin.Counter]);
-        if (_history is null)
+        if (_ledgers is null)
         {
             _contents.AddUnsentOf(_packetLedger, theirs.NewSteps);
             return true;
         }
 
-        _history.Received(theirs, _packetLedger, workers: int.MaxValue);
-        _history.JoinedLate((long)_history.Version.Clock);
+        _ledgers.Received(theirs, _packetLedger, workers: int.MaxValue);
+        _ledgers.JoinedLate((long)_ledgers.Version.Clock);
         if (theirs.Clock >= _cycleEndsAt)
         {
             _target.Filter.EndCycle(typical: 0);

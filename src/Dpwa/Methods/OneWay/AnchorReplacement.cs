@@ -31,7 +31,7 @@ internal sealed class AnchorReplacement(
         {
             runner.ResetAll();
             staging.Update();
-            replica.History.MarkReplaced();
+            replica.Ledgers.MarkReplaced();
         }
 
         runner.HasFoundNotFinite = false;
@@ -64,8 +64,8 @@ internal sealed class AnchorReplacement(
         download.Cancel();
         presence.AnchorLoaded();
         HasUnsent = false;
-        replica.History.Load();
-        policies.Loaded(replica.History.Step);
+        replica.Ledgers.Load();
+        policies.Loaded(replica.Ledgers.Step);
         runner.Release()?.Dispose();
         TryCreate();
     }
@@ -77,10 +77,10 @@ internal sealed class AnchorReplacement(
     {
         if (!download.TakeReplaced())
             return;
-        replica.History.Synced(isReplaced: true);
+        replica.Ledgers.Synced(isReplaced: true);
         bool hasTrained = HasUnsent || _hasLostUnsent;
-        if (hasTrained && replica.History.Step > PeerPresence.MaxOutageSteps)
-            copies.StepsOfLastCopy = replica.History.ContainedSteps;
+        if (hasTrained && replica.Ledgers.Step > PeerPresence.MaxOutageSteps)
+            copies.StepsOfLastCopy = replica.Ledgers.ContainedSteps;
         streams.ResetMissedShare();
         presence.AnchorCopied();
         LoseUnsent();
@@ -116,7 +116,7 @@ internal sealed class AnchorReplacement(
     /// <summary>Tells the peers, for the summary, that a new anchor has ended the updates that were still to be sent.</summary>
     private void LoseUnsent()
     {
-        replica.History.ForgetUnsent();
+        replica.Ledgers.ForgetUnsent();
         if (HasUnsent)
             heartbeats.Publish(static self => self with { Resets = self.Resets + 1 });
         _hasLostUnsent |= HasUnsent;

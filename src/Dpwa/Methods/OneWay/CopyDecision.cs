@@ -11,7 +11,7 @@ namespace Dpwa.Methods.OneWay;
 
 /// <summary>Asks the <see cref="Reconciler"/> about each packet, and measures what it needs to know. Any thread may call it.</summary>
 /// <remarks>A packet carries only recent updates, so it cannot repair a model that has missed many, as after an outage.</remarks>
-internal sealed class CopyDecision(WorkerContext context, ReplicaHistory history, ModelComparison comparison)
+internal sealed class CopyDecision(WorkerContext context, ReplicaLedgers ledgers, PeerComparison comparison)
 {
     /// <summary>The number of packets after which the speed of the links is read again.</summary>
     private const int PacketsPerMeasurement = 64;
@@ -29,7 +29,7 @@ internal sealed class CopyDecision(WorkerContext context, ReplicaHistory history
     /// <remarks>The latest rate can be several times lower, as while a peer downloads a model.</remarks>
     public double UsualStepsPerCopy => _meanCopiesPerStep > 0 ? 1 / _meanCopiesPerStep : 0;
 
-    /// <inheritdoc cref="ModelHistory.StepsOfLastCopy"/>
+    /// <inheritdoc cref="Contender.StepsOfLastCopy"/>
     public long StepsOfLastCopy { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>Counts a packet that has been applied. The links are measured only then, because an outage makes them look slow.</summary>
@@ -49,13 +49,13 @@ internal sealed class CopyDecision(WorkerContext context, ReplicaHistory history
         if (context.Options.MaxUpload is null && context.Peers.Find(peer.Sender)?.Host == IPAddress.Loopback.ToString())
             return false;
 
-        ModelVersion own = history.Version;
+        ModelVersion own = ledgers.Version;
         bool isComparable = (own.InitialWeights == default) == (peer.Version.InitialWeights == default);
         if (!isComparable || own.InitialWeights.DifferFrom(peer.Version.InitialWeights))
             return false;
 
         // Rank 0's anchor becomes the final model, so it must lack nothing. A weight that changed only at the start is never sent again.
-        return !history.IsSparse || !own.IsFromFirst;
+        return !ledgers.IsSparse || !own.IsFromFirst;
     }
 
     /// <summary>Returns Average to apply a packet, KeepOwn to ignore it, or Adopt to copy a model.</summary>
@@ -77,9 +77,9 @@ internal sealed class CopyDecision(WorkerContext context, ReplicaHistory history
             IgnoredPackets = ignored,
         };
 
-        Ledger ledger = history.SharedLedger(Ledgers.Rent());
-        var ownHistory = new ModelHistory(own.Version, ledger) { StepsOfLastCopy = StepsOfLastCopy };
-        ExchangeAction action = Reconciler.Decide(ownHistory, new ModelHistory(theirs.Version, theirLedger), at);
+        Ledger ledger = ledgers.SharedLedger(Ledgers.Rent());
+        var ownHistory = new Contender(own.Version, ledger) { StepsOfLastCopy = StepsOfLastCopy };
+        ExchangeAction action = Reconciler.Decide(ownHistory, new Contender(theirs.Version, theirLedger), at);
         Ledgers.Return(ledger);
 
         if (action == ExchangeAction.KeepOwn)

@@ -56,7 +56,7 @@ internal sealed class OneWayEnd(
         bool hasFitted = runner.PublishResidual(neighbors.Budget(TimeToHandOver), PeerPresence.StepsToMix);
         TimeSpan sentAt = context.Now;
         while (neighbors.IsSending(sentAt) && context.Now < sentAt + 2 * TimeToHandOver)
-            await context.PauseAsync(RunEnd.ShortPause).ConfigureAwait(false);
+            await context.PauseAsync(EndProtocol.ShortPause).ConfigureAwait(false);
 
         // A stream that breaks drops its queue, so an empty queue alone proves nothing.
         if (neighbors.Sources == 0)
@@ -110,7 +110,7 @@ internal sealed class OneWayEnd(
             live.Queue?.Flush();
         if (runner.HasFoundNotFinite && live.Recovers)
             runner.ResetAll();
-        replica.History.JoinLedgers(streams.IsModelIncomplete);
+        replica.Ledgers.JoinLedgers(streams.IsModelIncomplete);
         runner.Residual = NewResidual(isConstrained, stepsToMix);
 
         // The first call makes room for the residual, and the second for those of the peers.
@@ -126,12 +126,12 @@ internal sealed class OneWayEnd(
         if (!sharesAnchor || context.Peers.Count == 0)
             return null;
         bool wasAlone = presence.WasAlone;
-        ReplicaHistory history = replica.History;
+        ReplicaLedgers ledgers = replica.Ledgers;
         return new Residual(replica.Layout)
         {
             IsPrivate = isConstrained || (wasAlone && presence.IsAnchorPrivate),
             HasStaleAnchor = wasAlone,
-            OldGaps = context.Options.Policies.KeepOldGaps ? history.LastingGaps.Before(history.Step - stepsToMix) : null,
+            OldGaps = context.Options.Policies.KeepOldGaps ? ledgers.LastingGaps.Before(ledgers.Step - stepsToMix) : null,
             UsualRate = streams.Neighbors?.UsualRate() ?? 0,
         };
     }

@@ -15,7 +15,7 @@ namespace Dpwa.Methods.OneWay;
 /// method, and <see cref="PacketReceiver"/> handles the peers' packets.
 /// </remarks>
 internal sealed class OneWayHost(
-    WorkerContext context, ReplicaHistory history, LiveModel live, DecisionLog decisions, StepResults results, LocalSteps steps,
+    WorkerContext context, ReplicaLedgers ledgers, LiveModel live, DecisionLog decisions, StepResults results, LocalSteps steps,
     MethodRunner runner, BlockStaging staging, AnchorDownload download, AnchorReplacement replacement, CopyDecision copies,
     PeerPresence presence, OneWayStreams streams, OneWayEnd end) : IMethod
 {
@@ -169,10 +169,10 @@ internal sealed class OneWayHost(
     /// <summary>Updates the ledger, and the measures of how much of this model the peers have.</summary>
     private void CountStep()
     {
-        history.JoinLedgers(streams.IsModelIncomplete);
+        ledgers.JoinLedgers(streams.IsModelIncomplete);
         if (_step != StepKind.None)
         {
-            history.DiscountOwnStep(runner.Workers);
+            ledgers.DiscountOwnStep(runner.Workers);
             replacement.HasUnsent = true;
         }
 
@@ -180,7 +180,7 @@ internal sealed class OneWayHost(
 
         // While the worker is alone, its anchor takes each step's progress at once, so no packet will ever carry it.
         if (runner.IsAlone)
-            history.ForgetUnsent();
+            ledgers.ForgetUnsent();
         if (streams.IsSlowReceiver)
             context.Log.Once("missed messages")?.MissesMessages();
     }

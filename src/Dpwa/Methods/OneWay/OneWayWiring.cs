@@ -18,20 +18,21 @@ internal static class OneWayWiring
         bool sharesAnchor = kind == MethodKind.Sparse;
         WorkerContext context = parts.Context;
         Replica replica = parts.Replica;
-        ReplicaHistory history = parts.History;
+        ReplicaLedgers ledgers = parts.Ledgers;
         WorkerPolicies policies = parts.Policies;
         LiveModel live = parts.Live;
-        history.Method = kind;
+        ledgers.Method = kind;
 
-        var publisher = new Publisher(context, history, policies, live, parts.Contacts);
+        var publisher = new Publisher(context, ledgers, policies, live, parts.Contacts);
         var runner = new MethodRunner(context, replica, policies, publisher, method, sharesAnchor);
         var staging = new BlockStaging(context, policies, live, runner);
-        var presence = new PeerPresence(context, parts.Heartbeats, history, runner, sharesAnchor);
-        var copies = new CopyDecision(context, history, parts.Comparison);
+        var presence = new PeerPresence(context, parts.Heartbeats, ledgers, runner, sharesAnchor);
+        var copies = new CopyDecision(context, ledgers, parts.Comparison);
         var download = new AnchorDownload(
-            context, replica, history, parts.Comparison, parts.Transfer, parts.Decisions, parts.Results, parts.Entry, runner, sharesAnchor);
+            context, replica, ledgers, parts.Comparison, parts.Transfer, parts.Decisions, parts.Results, parts.Handover, runner,
+            sharesAnchor);
         var receiver = new PacketReceiver(
-            context, history, policies, parts.Decisions, parts.Results, runner, publisher, download, copies, presence);
+            context, ledgers, policies, parts.Decisions, parts.Results, runner, publisher, download, copies, presence);
 
         var owner = new StreamOwner(method.Name, receiver.Receive, parts.Contacts);
         var streams = new OneWayStreams(context, runner, presence, () => parts.CreateStreams(owner), sharesAnchor);
@@ -42,7 +43,7 @@ internal static class OneWayWiring
 
         long weights = replica.Layout.ElementsOf(TensorRole.Parameter);
         return new OneWayHost(
-            context, history, live, parts.Decisions, parts.Results, parts.Steps, runner, staging, download, replacement, copies, presence,
+            context, ledgers, live, parts.Decisions, parts.Results, parts.Steps, runner, staging, download, replacement, copies, presence,
             streams, end)
         {
             Name = method.Name,

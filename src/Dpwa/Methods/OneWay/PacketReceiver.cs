@@ -14,7 +14,7 @@ namespace Dpwa.Methods.OneWay;
 /// model. The threads of the streams call it, concurrently with the training thread.
 /// </summary>
 internal sealed class PacketReceiver(
-    WorkerContext context, ReplicaHistory history, WorkerPolicies policies, DecisionLog decisions, StepResults results,
+    WorkerContext context, ReplicaLedgers ledgers, WorkerPolicies policies, DecisionLog decisions, StepResults results,
     MethodRunner runner, Publisher publisher, AnchorDownload download, CopyDecision copies, PeerPresence presence)
 {
     private static readonly Pool<Ledger> Ledgers = new(static () => new());
@@ -44,7 +44,7 @@ internal sealed class PacketReceiver(
             if (download.TryReceive(theirs, ledger, messages) is { } inCopy)
                 return !inCopy.IsMalformed;
 
-            ModelInfo own = policies.Annotate(history.Info, history.Step);
+            ModelInfo own = policies.Annotate(ledgers.Info, ledgers.Step);
             if (download.IsModelLost)
                 download.Begin(neighbor);
 
@@ -99,17 +99,17 @@ internal sealed class PacketReceiver(
         {
             if (NeighborsInTraining is { } neighbors)
                 copies.Applied(neighbors);
-            history.Received(theirs, ledger, runner.Workers);
+            ledgers.Received(theirs, ledger, runner.Workers);
             policies.Averaged(theirs, peerStep: null);
             results.AddPacket(theirs, bytes);
-            context.Peers.Record(theirs.Sender)?.MetInStep = history.Step;
+            context.Peers.Record(theirs.Sender)?.MetInStep = ledgers.Step;
         }
 
         // A diverging peer has all of its own updates, but its model must not count as the most complete one.
         if (reception.IsSuspect)
-            history.Distrust(theirs.Sender);
+            ledgers.Distrust(theirs.Sender);
         else if (reception.IsApplied)
-            history.Peers.Set(theirs.Sender, ledger, history.Step);
+            ledgers.Peers.Set(theirs.Sender, ledger, ledgers.Step);
 
         // A diverging peer has outliers only in some packets, and stays reported as rejected in between.
         if (reception.TimesUsual > 0 || (reception.IsApplied && !reception.IsSuspect))

@@ -14,7 +14,7 @@ namespace Dpwa.Methods.OneWay;
 /// the peers' anchors lack, which the final merge must know.
 /// </remarks>
 internal sealed class PeerPresence(
-    WorkerContext context, Heartbeats heartbeats, ReplicaHistory history, MethodRunner runner, bool sharesAnchor)
+    WorkerContext context, Heartbeats heartbeats, ReplicaLedgers ledgers, MethodRunner runner, bool sharesAnchor)
 {
     /// <summary>The steps after which the workers have published as many values as the model has, so that anchors agree again.</summary>
     public const int StepsToMix = 50;
@@ -42,13 +42,13 @@ internal sealed class PeerPresence(
     public bool IsAnchorPrivate { get; private set; }
 
     /// <summary>Whether so many of the recent steps had no peers that the anchor may differ from theirs.</summary>
-    public bool WasAlone => _stepsAlone >= Math.Min(Reconciler.FewSteps, history.Step / 2);
+    public bool WasAlone => _stepsAlone >= Math.Min(Reconciler.FewSteps, ledgers.Step / 2);
 
     /// <summary>Records that the streams of a run are about to start.</summary>
     public void BeginConnecting()
     {
         // After a resume, the peers may take several steps to connect.
-        bool hasResumed = _stepsSinceOpened == 0 && history.Step > 1;
+        bool hasResumed = _stepsSinceOpened == 0 && ledgers.Step > 1;
         if (hasResumed && context.Peers.Count > 0)
             ExpectPeers();
 

@@ -16,7 +16,7 @@ namespace Dpwa.Methods.OneWay;
 /// the packets.
 /// </remarks>
 internal sealed class Publisher(
-    WorkerContext context, ReplicaHistory history, WorkerPolicies policies, LiveModel live, PeerContacts contacts)
+    WorkerContext context, ReplicaLedgers ledgers, WorkerPolicies policies, LiveModel live, PeerContacts contacts)
 {
     /// <summary>The size at which a packet is sent although its step has more messages.</summary>
     private const int FullPacketBytes = Frame.MaxContent / 4;
@@ -71,7 +71,7 @@ internal sealed class Publisher(
     private bool HasReceivers => Workers > 1 && !IsConnecting;
 
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
-    private TimeSpan Interval => policies.StepTime * Math.Clamp(history.Step - _stepOfLastRound, 1, 1000);
+    private TimeSpan Interval => policies.StepTime * Math.Clamp(ledgers.Step - _stepOfLastRound, 1, 1000);
 
     public void ToAll(int block, ReadOnlySpan<byte> message)
     {
@@ -126,7 +126,7 @@ internal sealed class Publisher(
             double seconds = Interval.TotalSeconds;
             if (seconds > 0)
                 Rate += RateSmoothing * (_bytesInRound / seconds - Rate);
-            _stepOfLastRound = history.Step;
+            _stepOfLastRound = ledgers.Step;
             _bytesInRound = 0;
         }
     }
@@ -195,8 +195,8 @@ internal sealed class Publisher(
 
     private void Begin(Packet packet, bool hasUpdates)
     {
-        ModelInfo status = policies.Annotate(history.Info, history.Step);
-        status = status with { NewSteps = history.FillPacketLedger(_ledger, hasUpdates) };
+        ModelInfo status = policies.Annotate(ledgers.Info, ledgers.Step);
+        status = status with { NewSteps = ledgers.FillPacketLedger(_ledger, hasUpdates) };
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(_ledger)));
         PacketFormat.WriteStatus(ref writer, status with { Loss = live.Loss, IsFirstPacket = _sentTo != Neighbors }, _ledger);
         if (hasUpdates)

@@ -11,7 +11,7 @@ namespace Dpwa.Methods.Pairwise;
 
 /// <summary>Replaces the shared state with the relay's model while the worker trains, for AD-PSGD and the pull.</summary>
 internal sealed class SnapshotCatchUp(
-    WorkerContext context, ReplicaHistory history, ModelTransfer transfer, DecisionLog decisions, StepResults results, RunEntry entry)
+    WorkerContext context, ReplicaLedgers ledgers, SnapshotDownload transfer, DecisionLog decisions, StepResults results, Handover handover)
 {
     private int _downloads;
     private volatile bool _isCanceled;
@@ -38,20 +38,20 @@ internal sealed class SnapshotCatchUp(
         try
         {
             TimeSpan began = context.Now;
-            byte loads = history.Version.Loads;
+            byte loads = ledgers.Version.Loads;
             var request = new DownloadRequest(DownloadRequest.ToCatchUp, FetchPurpose.Copy) { IsWanted = IsWanted };
             using DownloadedModel model = await transfer.DownloadAsync(source, request).ConfigureAwait(false);
-            if (!IsWanted() || history.Version.Loads != loads)
+            if (!IsWanted() || ledgers.Version.Loads != loads)
                 return;
 
-            ModelInfo own = history.Info;
-            var discarded = DiscardedSteps.Of(history.LiveLedger(new Ledger()), model.Ledger);
+            ModelInfo own = ledgers.Info;
+            var discarded = DiscardedSteps.Of(ledgers.LiveLedger(new Ledger()), model.Ledger);
             if (transfer.Adopt(model) is not { IsSuccess: true, Value: var copied })
                 return;
 
             results.Add(results.Of(copied, factor: 1, began, context.PayloadBytes));
             decisions.Met(ExchangeAction.Adopt, own, copied, discarded);
-            entry.BeginFetch(source.Id);
+            handover.BeginFetch(source.Id);
         }
         finally
         {

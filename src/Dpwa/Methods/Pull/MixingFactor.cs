@@ -10,7 +10,7 @@ namespace Dpwa.Methods.Pull;
 /// <c>divergence_threshold</c>), or with the user's <see cref="GossipRule"/>. Reports an invalid factor and an unusable loss
 /// once.
 /// </summary>
-internal sealed class MixingFactor(WorkerContext context, ReplicaHistory history)
+internal sealed class MixingFactor(WorkerContext context, ReplicaLedgers ledgers)
 {
     /// <summary>Whether losses are used, so that invalid ones matter.</summary>
     private bool UsesLoss => context.Options.Interpolation == "loss" || context.Options.DivergenceThreshold > 0;
@@ -21,14 +21,14 @@ internal sealed class MixingFactor(WorkerContext context, ReplicaHistory history
     /// </summary>
     public string? Compute(ModelInfo theirs, TimeSpan age, double loss, out double a)
     {
-        a = Configured(history.Version.Clock, theirs.Clock, loss, theirs.Loss);
+        a = Configured(ledgers.Version.Clock, theirs.Clock, loss, theirs.Loss);
         if (context.Options.Rule is not { } rule)
             return null;
 
         string problem;
         try
         {
-            a = rule.Factor(new(history.Version.Clock, theirs.Clock, loss, theirs.Loss, age, a));
+            a = rule.Factor(new(ledgers.Version.Clock, theirs.Clock, loss, theirs.Loss, age, a));
             if (a is >= 0 and <= 1)
                 return null;
             problem = $"the rule {rule.GetType().Name} returned {a}; a mixing factor must be between 0 and 1";

@@ -26,7 +26,7 @@ internal sealed class PullMethod : IMethod, IExchange
     private readonly ITransport _transport;
     private readonly Replica _replica;
     private readonly LiveModel _live;
-    private readonly ModelComparison _comparison;
+    private readonly PeerComparison _comparison;
     private readonly DecisionLog _decisions;
     private readonly StepResults _results;
     private readonly LocalSteps _steps;
@@ -41,7 +41,7 @@ internal sealed class PullMethod : IMethod, IExchange
     private (ModelInfo Info, TimeSpan AskedAt) _response;
 
     public PullMethod(
-        WorkerContext context, ITransport transport, Replica replica, LiveModel live, ModelComparison comparison, DecisionLog decisions,
+        WorkerContext context, ITransport transport, Replica replica, LiveModel live, PeerComparison comparison, DecisionLog decisions,
         StepResults results, LocalSteps steps, SnapshotCatchUp catchUp, Func<IExchange, StepExchange> createExchange)
     {
         _context = context;
@@ -53,7 +53,7 @@ internal sealed class PullMethod : IMethod, IExchange
         _results = results;
         _steps = steps;
         _catchUp = catchUp;
-        _factor = new MixingFactor(context, replica.History);
+        _factor = new MixingFactor(context, replica.Ledgers);
         _client = new SnapshotClient(transport, replica);
         Exchange = createExchange(this);
         _hasExchanged = () => !Exchange.IsUnderWay;
@@ -160,10 +160,10 @@ internal sealed class PullMethod : IMethod, IExchange
         if (_factor.Compute(theirs, result.Age, loss, out double a) is { } unusable)
             return _results.Rejection(theirs, $"the parameters of {result.Peer} are not averaged: {unusable}");
 
-        ModelInfo own = _replica.History.Info;
-        ExchangeAction action = _comparison.Decide(own.Version, _replica.History.LiveLedger(_own), theirs, _client.Ledger);
+        ModelInfo own = _replica.Ledgers.Info;
+        ExchangeAction action = _comparison.Decide(own.Version, _replica.Ledgers.LiveLedger(_own), theirs, _client.Ledger);
         ExchangePlan plan = action == ExchangeAction.Average ? new(ExchangeAction.Mix) { Factor = a } : new(action);
-        _replica.History.Pulled(plan, theirs, _client.Ledger);
+        _replica.Ledgers.Pulled(plan, theirs, _client.Ledger);
         _decisions.Met(plan.Action, own, theirs, DiscardedSteps.Of(_own, _client.Ledger));
         _live.Mix(model, model.Range, plan.Factor);
         return result with { Factor = plan.Factor };

@@ -50,7 +50,7 @@ internal static class Gathering
             if (waited >= limit)
             {
                 if (limit > TimeSpan.Zero && answers is [])
-                    throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(keeper.Replies.First())}");
+                    throw new DpwaJoinException($"Cannot join the run: {RankContacts.Explain(keeper.Replies.First())}");
                 sayIfWaiting($"The run starts with {present.Count} of {workers} workers. The others can still join later.");
                 return;
             }

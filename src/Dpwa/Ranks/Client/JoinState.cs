@@ -27,7 +27,7 @@ internal sealed record JoinRecord(string Cluster, int Workers, string Logs, bool
     /// <summary>The restart count for the next start of this machine's workers; 0 if they have never started.</summary>
     public int Starts { get; init; }
 
-    /// <summary>The <see cref="RankAnswer.RunId"/> of each relay that keeps the run; null in the record of an earlier version.</summary>
+    /// <summary>The <see cref="RankAnswer.Generation"/> of each relay that keeps the run; null from an earlier version.</summary>
     public ulong[]? RunIds { get; init; }
 
     /// <summary>Whether all workers of this machine have completed the run.</summary>

@@ -34,7 +34,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     private readonly Action<DpwaOptions> _writeConfig;
     private readonly LocalAddresses _local;
     private readonly DpwaOptions _settings;
-    private readonly RunContacts _contacts;
+    private readonly RankContacts _contacts;
     private readonly LeaseKeeper _leaseKeeper;
     private SocketHost? _rankServerHost;
     private Admission? _admission;
@@ -87,7 +87,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <inheritdoc cref="LeaseKeeper.Lost"/>
     public Task<RankLease> Lost => _leaseKeeper.Lost;
 
-    /// <inheritdoc cref="RunContacts.Stopped"/>
+    /// <inheritdoc cref="RankContacts.Stopped"/>
     public Task<string> Stopped => _contacts.Stopped;
 
     private IEnumerable<WorkerAddress> KnownPeers =>
@@ -282,14 +282,14 @@ internal sealed class JoinedRun : IAsyncDisposable
 
         _goesAlone = search.GoesAlone;
         _isGathering = search.IsGathering;
-        bool isOtherRun = _saved.Record.RunIds is [_, ..] known && search.RunIds.Count > 0 && !search.RunIds.Overlaps(known);
+        bool isOtherRun = _saved.Record.RunIds is [_, ..] known && search.Generations.Count > 0 && !search.Generations.Overlaps(known);
         if (isOtherRun)
             ForgetRun();
         _saved.Save(saved => saved with
         {
             Leases = [.. _leaseKeeper.Leases],
             Port = _local.First.ListenPort!.Value,
-            RunIds = [.. search.RunIds.Union(saved.RunIds ?? [])],
+            RunIds = [.. search.Generations.Union(saved.RunIds ?? [])],
         });
         _writeConfig(Options);
         _relayHadModel = search.RelayHasModel;

@@ -18,7 +18,7 @@ internal sealed class LeaseKeeper : IDisposable
     /// <summary>The time for which a machine tries to report the end of the run. A relay may just be restarting.</summary>
     private static readonly TimeSpan TimeToReport = TimeSpan.FromMinutes(1);
 
-    private readonly RunContacts _contacts;
+    private readonly RankContacts _contacts;
     private readonly CancellationTokenSource _disposed = new();
     private readonly TaskCompletionSource<RankLease> _lost = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly ConcurrentDictionary<WorkerAddress, RankReply> _replies = new();
@@ -29,7 +29,7 @@ internal sealed class LeaseKeeper : IDisposable
     private volatile ImmutableList<RankLease> _leases = [];
     private volatile RankAction _action = RankAction.Wait;
 
-    public LeaseKeeper(RunContacts contacts)
+    public LeaseKeeper(RankContacts contacts)
     {
         _contacts = contacts;
         foreach (WorkerAddress address in contacts.Rendezvous)
@@ -46,7 +46,7 @@ internal sealed class LeaseKeeper : IDisposable
     /// <summary>Completes when another machine has taken over a rank of this one.</summary>
     public Task<RankLease> Lost => _lost.Task;
 
-    /// <inheritdoc cref="RunContacts.Stopped"/>
+    /// <inheritdoc cref="RankContacts.Stopped"/>
     public Task<string> Stopped => _contacts.Stopped;
 
     public void Add(RankLease lease) => _leases = _leases.Add(lease);

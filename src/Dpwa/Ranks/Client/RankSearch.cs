@@ -19,7 +19,7 @@ internal readonly record struct RankLease(int Rank, ulong Lease)
 /// <param name="contacts">The addresses to ask.</param>
 /// <param name="wait">The time after which it gives up; null for the default.</param>
 /// <param name="say">Receives the messages for the user.</param>
-internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<string> say, CancellationToken ct = default)
+internal sealed class RankSearch(RankContacts contacts, TimeSpan? wait, Action<string> say, CancellationToken ct = default)
 {
     public static readonly TimeSpan DefaultWait = TimeSpan.FromMinutes(10);
 
@@ -46,8 +46,8 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     /// <inheritdoc cref="RankAnswer.HasModel"/>
     public bool RelayHasModel { get; private set; }
 
-    /// <summary>The <see cref="RankAnswer.RunId"/> of each relay that has answered, and keeps the run.</summary>
-    public HashSet<ulong> RunIds { get; } = [];
+    /// <summary>The <see cref="RankAnswer.Generation"/> of each relay that has answered, and keeps the run.</summary>
+    public HashSet<ulong> Generations { get; } = [];
 
     private bool HasTimedOut => contacts.Time.GetElapsedTime(_start) >= _limit;
 
@@ -100,7 +100,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
         RankReply[] replies = await ProbeAsync();
         HadStarted |= replies.Any(reply => reply.Answer is { HasStarted: true });
         RelayHasModel |= replies.Any(reply => reply.Answer is { HasModel: true });
-        RunIds.UnionWith(replies.Select(reply => reply.Answer?.RunId ?? 0).Where(id => id != 0));
+        Generations.UnionWith(replies.Select(reply => reply.Answer?.Generation ?? 0).Where(id => id != 0));
         IsGathering |= replies.Any(reply => reply.Answer is { IsGathering: true, HasStarted: false });
         WorkerAddress[] reached =
         [
@@ -115,7 +115,7 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
 
         // Waiting helps if an address is down or not ready, but not if all addresses of the token reject this machine.
         if (replies.Take(contacts.Rendezvous.Count).All(reply => reply.Failure is { IsAway: false, IsNormal: false }))
-            throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(replies[0])}");
+            throw new DpwaJoinException($"Cannot join the run: {RankContacts.Explain(replies[0])}");
 
         // A machine must not train alone by mistake, unless its user does not want to wait at all.
         if (!mayGoAlone || _limit > TimeSpan.Zero)
@@ -128,10 +128,10 @@ internal sealed class RankSearch(RunContacts contacts, TimeSpan? wait, Action<st
     private void ReportWait(RankReply cause)
     {
         if (HasTimedOut)
-            throw new DpwaJoinException($"Cannot join the run: {RunContacts.Explain(cause)}");
+            throw new DpwaJoinException($"Cannot join the run: {RankContacts.Explain(cause)}");
         bool isNewCause = _reportedCauses.Add(cause.Failure.CloseReason);
         if (isNewCause)
-            say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for the run: {RunContacts.Explain(cause)}");
+            say($"Waiting up to {_limit.TotalSeconds:0} s (--wait) for the run: {RankContacts.Explain(cause)}");
     }
 
     /// <summary>

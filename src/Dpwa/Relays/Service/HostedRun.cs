@@ -27,24 +27,24 @@ internal sealed class HostedRun : IEndpointOwner
     private readonly Lock _lock = new();
     private readonly HashSet<ulong> _downloaders = [];
     private readonly Func<Relay, ValueTask> _loadModel;
-    private readonly RunEndFile? _endFile;
-    private volatile ModelState _state;
+    private readonly EndFile? _endFile;
+    private volatile KeptState _state;
     private TimeSpan _retriesAt;
 
     /// <param name="relay">The relay, whose requests go through this object from now on.</param>
-    /// <param name="endFile">The path of the <see cref="RunEndFile"/>; null to keep the end only in memory.</param>
-    /// <param name="loadModel">Gives the relay its <see cref="Relay.ModelStore"/>, if models are kept. It may block.</param>
+    /// <param name="endFile">The path of the <see cref="EndFile"/>; null to keep the end only in memory.</param>
+    /// <param name="loadModel">Gives the relay its <see cref="Relay.RelayStore"/>, if models are kept. It may block.</param>
     /// <exception cref="IOException">The end file exists, but cannot be read at the moment.</exception>
     public HostedRun(Relay relay, string? endFile, Func<Relay, ValueTask> loadModel)
     {
         Relay = relay;
         _loadModel = loadModel;
         if (endFile is not null)
-            _endFile = new RunEndFile(endFile, relay.Admission, Log);
+            _endFile = new EndFile(endFile, relay.Admission, Log);
         relay.Endpoint.Owner = this;
     }
 
-    private enum ModelState
+    private enum KeptState
     {
         NotLoaded,
         Loading,
@@ -74,20 +74,20 @@ internal sealed class HostedRun : IEndpointOwner
     /// <summary>The time at which the host has last found the run in use.</summary>
     public TimeSpan UsedAt { get; set; }
 
-    public bool IsUnreadable => _state == ModelState.Unreadable;
+    public bool IsUnreadable => _state == KeptState.Unreadable;
 
     /// <summary>Whether the run goes on, and a machine holds a lease or has a worker that is connected.</summary>
     public bool HasMachines => Relay.Admission.End is null && (Relay.Admission.IsLive || Relay.CircuitBroker.Connected.Count > 0);
 
     /// <summary>Whether closing the run would lose something, or repeat a load.</summary>
-    public bool IsBusy => _state == ModelState.Loading || Relay.ModelStore is { HasUnsaved: true } || _endFile is { HasUnsaved: true };
+    public bool IsBusy => _state == KeptState.Loading || Relay.RelayStore is { HasUnsaved: true } || _endFile is { HasUnsaved: true };
 
     /// <summary>Whether the last attempt to write the model or the end of the run has failed.</summary>
-    public bool HasFailedToSave => Relay.ModelStore is { HasFailedToSave: true } || _endFile is { HasFailedToSave: true };
+    public bool HasFailedToSave => Relay.RelayStore is { HasFailedToSave: true } || _endFile is { HasFailedToSave: true };
 
     /// <summary>Whether the run has read or written a file.</summary>
     public bool HasHadFiles =>
-        IsUnreadable || _endFile is { IsOnDisk: true } || Relay.ModelStore is { Saved.Run: > 0 } or { CanContinue: false };
+        IsUnreadable || _endFile is { IsOnDisk: true } || Relay.RelayStore is { Saved.Run: > 0 } or { CanContinue: false };
 
     private WorkerLog Log => Relay.Endpoint.Log;
 
@@ -155,14 +155,14 @@ internal sealed class HostedRun : IEndpointOwner
 
     private void RefuseIfOnlyWeights(Link link)
     {
-        if (Relay.ModelStore is { CanContinue: false })
+        if (Relay.RelayStore is { CanContinue: false })
             throw Refuse(link, CloseReason.OnlyWeights, "only the weights of the run can be read, not its progress");
     }
 
     /// <summary>Machines that are still in the run will replace a lost model. Without them, a new one would begin at step 0.</summary>
     private void RefuseIfModelIsLost(Link link)
     {
-        if (Relay.ModelStore is { HasLostModel: true } && !HasMachines)
+        if (Relay.RelayStore is { HasLostModel: true } && !HasMachines)
             throw Refuse(link, CloseReason.Unreadable, "the relay's files of the run are damaged");
     }
 
@@ -183,13 +183,13 @@ internal sealed class HostedRun : IEndpointOwner
             endpoint.Host.Run(LoadAsync);
 
         TimeSpan heldUntil = endpoint.Now + MaxHold;
-        while (_state == ModelState.Loading && endpoint.Now < heldUntil)
+        while (_state == KeptState.Loading && endpoint.Now < heldUntil)
             await endpoint.PauseAsync(PollInterval).ConfigureAwait(false);
 
-        ModelState state = _state;
-        if (state == ModelState.Loading)
+        KeptState state = _state;
+        if (state == KeptState.Loading)
             throw Refuse(link, CloseReason.Loading, "the relay is still loading the model of the run");
-        if (state == ModelState.Unreadable)
+        if (state == KeptState.Unreadable)
             throw Refuse(link, CloseReason.Unreadable, "the relay cannot load the model of the run");
     }
 
@@ -197,10 +197,10 @@ internal sealed class HostedRun : IEndpointOwner
     {
         lock (_lock)
         {
-            bool mayRetry = _state == ModelState.Unreadable && Relay.Endpoint.Now >= _retriesAt;
-            if (_state != ModelState.NotLoaded && !mayRetry)
+            bool mayRetry = _state == KeptState.Unreadable && Relay.Endpoint.Now >= _retriesAt;
+            if (_state != KeptState.NotLoaded && !mayRetry)
                 return false;
-            _state = ModelState.Loading;
+            _state = KeptState.Loading;
             return true;
         }
     }
@@ -210,7 +210,7 @@ internal sealed class HostedRun : IEndpointOwner
         try
         {
             await _loadModel(Relay).ConfigureAwait(false);
-            _state = ModelState.Loaded;
+            _state = KeptState.Loaded;
         }
         catch (Exception e)
         {
@@ -219,7 +219,7 @@ internal sealed class HostedRun : IEndpointOwner
             lock (_lock)
             {
                 _retriesAt = Relay.Endpoint.Now + RetryAfter;
-                _state = ModelState.Unreadable;
+                _state = KeptState.Unreadable;
             }
         }
     }

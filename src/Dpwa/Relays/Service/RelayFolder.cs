@@ -35,10 +35,10 @@ internal sealed class RelayFolder(string path, string cluster)
 
     public KeptFile ModelOf(string run) => new(PathOf(run, "safetensors"));
 
-    /// <summary>Returns the path of a run's <see cref="RunEndFile"/>.</summary>
+    /// <summary>Returns the path of a run's <see cref="EndFile"/>.</summary>
     public string EndOf(string run) => PathOf(run, "end");
 
-    public RunIdFile IdOf(string run) => new(PathOf(run, "id"));
+    public GenerationFile GenerationOf(string run) => new(PathOf(run, "id"));
 
     public bool Has(string run) => ModelOf(run) is { Exists: true } or { IsLost: true } || File.Exists(EndOf(run));
 

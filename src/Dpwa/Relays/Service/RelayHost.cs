@@ -43,7 +43,7 @@ internal sealed class RelayHost : IEndpointOwner
     /// <summary>The files of the runs; null to keep nothing on the disk.</summary>
     public RelayFolder? Folder { get; init; }
 
-    /// <summary>Gives a relay its <see cref="Relay.ModelStore"/>, and may block meanwhile; null if no models are kept.</summary>
+    /// <summary>Gives a relay its <see cref="Relay.RelayStore"/>, and may block meanwhile; null if no models are kept.</summary>
     public Func<Relay, ValueTask>? LoadModel { get; init; }
 
     /// <summary>The limit of <see cref="OpenConnections"/>. Unlike the limits of a run, it covers circuits and waiting calls too.</summary>
@@ -86,7 +86,7 @@ internal sealed class RelayHost : IEndpointOwner
     {
         if (link.Message.Type == MessageType.RosterRequest)
             return _front.AnswerAsync(link);
-        return link.AnswerAsync(new RawMessage(MessageType.Runs), Protobuf.Encode(RunLister.List(this)));
+        return link.AnswerAsync(new RawMessage(MessageType.Runs), Protobuf.Encode(RelayCatalog.List(this)));
     }
 
     /// <summary>Frees the memory of the runs that nobody uses, except for the last one. Call it regularly.</summary>
@@ -168,7 +168,7 @@ internal sealed class RelayHost : IEndpointOwner
         var relay = new Relay(_optionsOf(name), Endpoint.Host);
         relay.Admission.Occupant = () => LiveRunOtherThan(relay);
         if (Folder is not null && LoadModel is not null)
-            relay.Admission.RunId = Folder.IdOf(name).ReadOrCreate;
+            relay.Admission.Generation = Folder.GenerationOf(name).ReadOrCreate;
         try
         {
             return new HostedRun(relay, Folder?.EndOf(name), LoadAsync);
@@ -195,12 +195,12 @@ internal sealed class RelayHost : IEndpointOwner
         }
 
         foreach (HostedRun run in unused)
-            await run.Relay.ModelStore!.Stopped.ConfigureAwait(false);
+            await run.Relay.RelayStore!.Stopped.ConfigureAwait(false);
         await LoadModel(relay).ConfigureAwait(false);
     }
 
     private static bool HoldsUnusedModel(HostedRun run) =>
-        run is { Relay.ModelStore: not null, HasMachines: false, IsBusy: false } && run.Relay.Endpoint.Connections.All().Length == 0;
+        run is { Relay.RelayStore: not null, HasMachines: false, IsBusy: false } && run.Relay.Endpoint.Connections.All().Length == 0;
 
     private void Close(HostedRun run)
     {

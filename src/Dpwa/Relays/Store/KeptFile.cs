@@ -21,18 +21,18 @@ internal sealed class KeptFile(string path)
 
     /// <summary>Loads a file into the memory that a function provides. A damaged one is renamed, so that it replaces no good one.</summary>
     /// <exception cref="DpwaCheckpointException">The file is damaged, or cannot be read.</exception>
-    public static void Load(string path, Func<Manifest, ModelCopy> memoryFor)
+    public static void Load(string path, Func<Manifest, PassiveCopy> memoryFor)
     {
         using CheckpointFile file = Open(path);
         var run = KeptRun.Of(file);
-        ModelCopy copy = memoryFor(run.Manifest);
+        PassiveCopy copy = memoryFor(run.Manifest);
         file.Load([.. LiveTensor.Of(copy.Memory)]);
         copy.Publish(run.Manifest, run.Info, run.Ledger);
     }
 
     /// <summary>Writes a copy while messages change it. The ledger is taken first, so the weights have at least what it counts.</summary>
     /// <exception cref="DpwaCheckpointException">The file cannot be written.</exception>
-    public void Save(ModelCopy copy)
+    public void Save(PassiveCopy copy)
     {
         KeptRun run = copy.Run;
 

@@ -49,7 +49,7 @@ internal sealed record KeptRun(Manifest Manifest, ModelInfo Info, Ledger Ledger)
     private static KeptRun WeightsOf(CheckpointFile file)
     {
         ParameterLayout layout = file.Layout();
-        var header = new RunHeader { Fingerprint = layout.Fingerprint };
+        var header = new SenderHeader { Fingerprint = layout.Fingerprint };
         var run = new RunDescription(header, new MembershipMessage([], Stop: null, Saved: null), Fingerprints: []);
         var manifest = new Manifest(new ModelOffer(Run: 1, ContainedSteps: 0), Sequence: 0, Infinite: "", layout, run);
         return new KeptRun(manifest with { IsWeightsOnly = true, IsOrphaned = true }, Info: default, new Ledger());

@@ -3,7 +3,7 @@ using Dpwa.Reconciliation;
 
 namespace Dpwa.Relays.Store;
 
-/// <summary>Decides when the <see cref="ModelStore"/> downloads the model of a running training again.</summary>
+/// <summary>Decides when the <see cref="RelayStore"/> downloads the model of a running training again.</summary>
 /// <remarks>
 /// A download takes upload bandwidth from a worker, so a pause follows each one. While the broadcasts of sparse gossip keep the
 /// copy up to date, the pause is much longer. This class has no locks, clocks or I/O.

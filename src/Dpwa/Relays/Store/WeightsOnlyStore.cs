@@ -9,7 +9,7 @@ namespace Dpwa.Relays.Store;
 /// Without its ledger, the run would begin again at step 0, and its first save would replace the only copy of the weights. So this
 /// store never writes, and a worker that reads its manifest refuses to train.
 /// </remarks>
-internal sealed class WeightsOnlyStore(ModelCopy copy) : IModelStore
+internal sealed class WeightsOnlyStore(PassiveCopy copy) : IRelayStore
 {
     public ModelOffer Saved => copy.Manifest.Offer;
 

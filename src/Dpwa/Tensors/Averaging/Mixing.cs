@@ -5,7 +5,7 @@ namespace Dpwa.Tensors.Averaging;
 
 /// <summary>The arithmetic of averaging, for each element type.</summary>
 /// <remarks>
-/// Callers such as <see cref="ModelUpdate"/> pass the raw bytes of a piece of a tensor, and this class chooses the
+/// Callers such as <see cref="LiveKernels"/> pass the raw bytes of a piece of a tensor, and this class chooses the
 /// <see cref="Blend"/> kernel for its type and role. Elements of 16 bits are widened to float32 and rounded once at the
 /// end. Running statistics have their own formulas, which keep a variance positive. The class has no state, so any thread
 /// may call it.

@@ -36,19 +36,19 @@ internal sealed class TensorSelection
     public IReadOnlyList<TensorInfo> Tensors { get; }
 
     /// <summary>The same tensors as the adapter has listed them.</summary>
-    public required IReadOnlyList<ModelTensor> Exchanged { get; init; }
+    public required IReadOnlyList<ListedTensor> Exchanged { get; init; }
 
     /// <summary>The parameters that are not exchanged only because they are frozen. The adapter warns if they change.</summary>
-    public required IReadOnlyList<ModelTensor> Frozen { get; init; }
+    public required IReadOnlyList<ListedTensor> Frozen { get; init; }
 
     /// <summary>The buffers that are not exchanged. Many are constants, so the adapter warns only if they change.</summary>
-    public required IReadOnlyList<ModelTensor> OwnBuffers { get; init; }
+    public required IReadOnlyList<ListedTensor> OwnBuffers { get; init; }
 
     public required IReadOnlyList<string> TrainedAsCopies { get; init; }
 
     /// <inheritdoc cref="TensorSelector.Select"/>
     public static TensorSelection Of(
-        IReadOnlyList<ModelTensor> tensors, IReadOnlyList<string> include, IReadOnlyList<string> exclude, bool includesFrozen) =>
+        IReadOnlyList<ListedTensor> tensors, IReadOnlyList<string> include, IReadOnlyList<string> exclude, bool includesFrozen) =>
         new TensorSelector(new NameFilter(include, exclude), includesFrozen).Select(tensors);
 
     /// <summary>Returns the index of a segment's tensor, and the segment's bytes in it.</summary>
@@ -58,7 +58,7 @@ internal sealed class TensorSelection
     public bool Accepts(string name) => _selector.Filter.Accepts(name);
 
     /// <inheritdoc cref="TensorSelector.Usable"/>
-    public IReadOnlyList<ModelTensor> Usable(IEnumerable<ModelTensor> tensors) => _selector.Usable(tensors);
+    public IReadOnlyList<ListedTensor> Usable(IEnumerable<ListedTensor> tensors) => _selector.Usable(tensors);
 
     /// <summary>Warns about tensors that the user may expect to be averaged but that are not.</summary>
     public void Warn(ILogger log)

@@ -20,25 +20,25 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
     /// <summary>Selects tensors, in the order of the list. Memory that several tensors share is selected once.</summary>
     /// <exception cref="DpwaConfigurationException">A pattern matches nothing, or nothing is selected.</exception>
     /// <exception cref="ArgumentException">A selected tensor cannot be exchanged, or two of them overlap in part.</exception>
-    public TensorSelection Select(IReadOnlyList<ModelTensor> tensors)
+    public TensorSelection Select(IReadOnlyList<ListedTensor> tensors)
     {
-        ModelTensor[] candidates = [.. tensors.Where(t => RoleOf(t) is not null && !IsLeftOutAsFrozen(t))];
+        ListedTensor[] candidates = [.. tensors.Where(t => RoleOf(t) is not null && !IsLeftOutAsFrozen(t))];
         if (candidates.Length == 0)
         {
             throw new DpwaConfigurationException([new(null, 0, 0, "The model has no parameters to exchange: there are none, or all are "
                 + $"frozen.{Wording.Current.AdviceOnEmptyModel}")]);
         }
 
-        ModelTensor[] ownBuffers = [.. tensors.Where(t => t.IsNotableBuffer && RoleOf(t) is null)];
-        ModelTensor[] frozen = [.. tensors.Where(IsLeftOutAsFrozen)];
+        ListedTensor[] ownBuffers = [.. tensors.Where(t => t.IsNotableBuffer && RoleOf(t) is null)];
+        ListedTensor[] frozen = [.. tensors.Where(IsLeftOutAsFrozen)];
         filter.ThrowIfUseless(NamesOf(candidates), NamesOf(ownBuffers), NamesOf(frozen));
 
-        ModelTensor[] accepted = [.. candidates.Where(t => filter.Accepts(t.Name))];
-        foreach (ModelTensor tensor in accepted)
+        ListedTensor[] accepted = [.. candidates.Where(t => filter.Accepts(t.Name))];
+        foreach (ListedTensor tensor in accepted)
             tensor.ThrowIfUnusable();
-        IReadOnlyList<ModelTensor> exchanged = TiedTensors.WithoutRepeats(accepted);
+        IReadOnlyList<ListedTensor> exchanged = TiedTensors.WithoutRepeats(accepted);
 
-        ModelTensor[] trained = [.. exchanged.Where(t => t.Kind == TensorKind.Parameter)];
+        ListedTensor[] trained = [.. exchanged.Where(t => t.Kind == TensorKind.Parameter)];
         HashSet<nint> addresses = [.. exchanged.Select(t => t.Address).Where(address => address != 0)];
         return new TensorSelection(this, [.. exchanged.Select(t => t.Describe(RoleOf(t)!.Value))])
         {
@@ -53,9 +53,9 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
     /// Returns the exchangeable tensors of a model that has changed, including frozen ones. Unusable tensors are skipped
     /// instead of causing an exception, because training must continue.
     /// </summary>
-    public IReadOnlyList<ModelTensor> Usable(IEnumerable<ModelTensor> tensors)
+    public IReadOnlyList<ListedTensor> Usable(IEnumerable<ListedTensor> tensors)
     {
-        ModelTensor[] usable = [.. tensors.Where(t => RoleOf(t) is not null && filter.Accepts(t.Name) && t.Problem is null)];
+        ListedTensor[] usable = [.. tensors.Where(t => RoleOf(t) is not null && filter.Accepts(t.Name) && t.Problem is null)];
         return TiedTensors.WithoutRepeats(usable, skipsOverlapping: true);
     }
 
@@ -64,22 +64,22 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
     /// size outside the model, individually or flattened. Either condition alone is normal, as with a loss that has
     /// parameters, or an optimizer that the adapter was not given.
     /// </summary>
-    private static string[] TrainedAsCopies(ModelTensor[] trained, IReadOnlyList<ModelTensor> all)
+    private static string[] TrainedAsCopies(ListedTensor[] trained, IReadOnlyList<ListedTensor> all)
     {
         long[] foreignSizes = [.. all.Where(t => t.Kind == TensorKind.Foreign).Select(t => t.Elements)];
         if (foreignSizes.Length == 0)
             return [];
 
-        ModelTensor[] withoutOptimizer = [.. trained.Where(t => !t.HasOptimizer)];
+        ListedTensor[] withoutOptimizer = [.. trained.Where(t => !t.HasOptimizer)];
         if (withoutOptimizer.Length == trained.Length || foreignSizes.Sum() >= withoutOptimizer.Sum(t => t.Elements))
             return NamesOf(withoutOptimizer);
         return NamesOf(withoutOptimizer.Where(t => foreignSizes.Contains(t.Elements)));
     }
 
-    private static string[] NamesOf(IEnumerable<ModelTensor> tensors) => [.. tensors.Select(t => t.Name)];
+    private static string[] NamesOf(IEnumerable<ListedTensor> tensors) => [.. tensors.Select(t => t.Name)];
 
     /// <summary>Returns a tensor's role in averaging, or null if it stays local, such as a mask, a memory bank or a counter.</summary>
-    private TensorRole? RoleOf(ModelTensor tensor)
+    private TensorRole? RoleOf(ListedTensor tensor)
     {
         if (!tensor.HasMean)
             return null;
@@ -94,5 +94,5 @@ internal sealed class TensorSelector(NameFilter filter, bool includesFrozen)
         };
     }
 
-    private bool IsLeftOutAsFrozen(ModelTensor tensor) => !includesFrozen && tensor.IsFrozen;
+    private bool IsLeftOutAsFrozen(ListedTensor tensor) => !includesFrozen && tensor.IsFrozen;
 }

@@ -11,7 +11,7 @@ internal static class TiedTensors
     /// <param name="skipsOverlapping">true to leave out one of two tensors that overlap in part, instead of
     /// throwing.</param>
     /// <exception cref="ArgumentException">Two tensors overlap in part.</exception>
-    public static IReadOnlyList<ModelTensor> WithoutRepeats(IReadOnlyList<ModelTensor> tensors, bool skipsOverlapping = false)
+    public static IReadOnlyList<ListedTensor> WithoutRepeats(IReadOnlyList<ListedTensor> tensors, bool skipsOverlapping = false)
     {
         // A tensor whose address is unknown has no region, and is always kept.
         Region[] regions = [.. tensors.Select(Region.Of).OfType<Region>()];
@@ -40,12 +40,12 @@ internal static class TiedTensors
     /// <param name="Index">Its position in the list.</param>
     /// <param name="End">The address after its last byte.</param>
     /// <param name="IsDense">Whether every byte from the start to the end belongs to the tensor.</param>
-    private sealed record Region(ModelTensor Tensor, int Index, nint End, bool IsDense)
+    private sealed record Region(ListedTensor Tensor, int Index, nint End, bool IsDense)
     {
         /// <summary>The lowest address. Torch has no negative strides, so it is that of the first element.</summary>
         public nint Start => Tensor.Address;
 
-        public static Region? Of(ModelTensor tensor, int index)
+        public static Region? Of(ListedTensor tensor, int index)
         {
             if (tensor.Address == 0)
                 return null;

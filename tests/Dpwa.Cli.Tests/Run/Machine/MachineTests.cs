@@ -41,7 +41,7 @@ public sealed class MachineTests : CommandTest
     [Fact]
     public void Worker_log_names_are_unique_and_differ_from_the_run_log()
     {
-        using var directory = RunDirectory.Claim(Folder.Location, TimeSpan.Zero);
+        using var directory = LogDirectory.Claim(Folder.Location, TimeSpan.Zero);
 
         IReadOnlyList<string> logs = directory.WorkerLogs(["w1", "a/b", "a_b", "dpwa-run", "A_B", "a_b-2"]);
 
@@ -56,9 +56,9 @@ public sealed class MachineTests : CommandTest
         {
             LeaveRecord(Environment.MachineName);
 
-            RunDirectory?[] claimed = await Task.WhenAll(Enumerable.Range(0, 8).Select(_ => Task.Run(TryClaim)));
+            LogDirectory?[] claimed = await Task.WhenAll(Enumerable.Range(0, 8).Select(_ => Task.Run(TryClaim)));
 
-            RunDirectory owner = Assert.Single(claimed.OfType<RunDirectory>());
+            LogDirectory owner = Assert.Single(claimed.OfType<LogDirectory>());
             Assert.Equal(owner.Record.RunId, LaunchRecord.Read(Folder.Location)?.RunId);
             owner.Dispose();
         }
@@ -69,15 +69,15 @@ public sealed class MachineTests : CommandTest
     {
         LeaveRecord("node01");
 
-        using (var directory = RunDirectory.Claim(Folder.Location, TimeSpan.Zero))
+        using (var directory = LogDirectory.Claim(Folder.Location, TimeSpan.Zero))
         {
             Assert.Equal(Folder[Environment.MachineName], directory.Location);
             Assert.StartsWith("A run on node01 is using", directory.Note);
-            Assert.Equal(directory.Location, RunDirectory.Find(Folder.Location));
+            Assert.Equal(directory.Location, LogDirectory.Find(Folder.Location));
             Assert.Null(TryClaim());
         }
 
-        LaunchException error = await Assert.ThrowsAsync<LaunchException>(() => RunStopper.StopAsync(Folder.Location, grace: null));
+        LaunchException error = await Assert.ThrowsAsync<LaunchException>(() => LaunchStopper.StopAsync(Folder.Location, grace: null));
         Assert.Contains("is on node01", error.Message);
     }
 
@@ -90,7 +90,7 @@ public sealed class MachineTests : CommandTest
     {
         var variables = environment.Select(variable => variable.Split('=')).ToDictionary(pair => pair[0], pair => pair[1]);
 
-        Assert.Equal(name, RunDirectory.SchedulerTask(variables.GetValueOrDefault));
+        Assert.Equal(name, LogDirectory.SchedulerTask(variables.GetValueOrDefault));
     }
 
     [Fact]
@@ -111,7 +111,7 @@ public sealed class MachineTests : CommandTest
     [Fact]
     public void A_run_starts_without_a_log_directory()
     {
-        using var directory = RunDirectory.Claim(Path.Combine(Folder.Write("file", ""), "logs"), TimeSpan.Zero);
+        using var directory = LogDirectory.Claim(Path.Combine(Folder.Write("file", ""), "logs"), TimeSpan.Zero);
 
         Assert.StartsWith("Cannot write to", directory.Note);
     }
@@ -130,17 +130,17 @@ public sealed class MachineTests : CommandTest
         first.Dispose();
     }
 
-    private RunPlan Plan(params string[] workers) =>
+    private LaunchPlan Plan(params string[] workers) =>
         new(Folder["dpwa.yaml"], [.. workers.Select(name => new WorkerSpec(name, [], []))], []);
 
     private void LeaveRecord(string machine) =>
         new LaunchRecord("over", new(1, "long ago"), GraceSeconds: 1, machine).Write(Folder.Location);
 
-    private RunDirectory? TryClaim()
+    private LogDirectory? TryClaim()
     {
         try
         {
-            return RunDirectory.Claim(Folder.Location, TimeSpan.Zero);
+            return LogDirectory.Claim(Folder.Location, TimeSpan.Zero);
         }
         catch (LaunchException)
         {

@@ -20,7 +20,8 @@ public class ProgressBarTests
         var line = new WorkerOutput("w1", "loss 1", IsError: false);
         LaunchEvent[] events = [bar, bar with { Time = bar.Time.AddHours(1) }, line, line with { Text = "other" }, line];
 
-        Assert.Matches(@"^w1 .*loss 1\s+w1 .*other\s+w1 .*loss 1\s+$", Command.OutputOf(() => Array.ForEach(events, new RunText().Show)));
+        Assert.Matches(
+            @"^w1 .*loss 1\s+w1 .*other\s+w1 .*loss 1\s+$", Command.OutputOf(() => Array.ForEach(events, new LaunchText().Show)));
     }
 
     [Fact]

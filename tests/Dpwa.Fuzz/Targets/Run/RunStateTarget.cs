@@ -32,7 +32,7 @@ internal sealed class RunStateTarget : FuzzTarget
     public override bool Check(byte[] input)
     {
         var state = new CheckpointState(Clock: 3, Step: 3, Convert.ToBase64String(input));
-        if (RunCheckpoint.ProblemOf(state) is { } problem)
+        if (CheckpointCodec.ProblemOf(state) is { } problem)
         {
             ForPeople.Check(problem);
             return false;
@@ -40,11 +40,12 @@ internal sealed class RunStateTarget : FuzzTarget
 
         var cluster = new VirtualCluster(Options, FrameBytes.Layout, seed: 1);
         WorkerParts worker = cluster[0].Worker;
-        RunCheckpoint.Import(state, worker.History, worker.Entry);
+        CheckpointCodec.Import(state, worker.Ledgers, worker.Handover);
         cluster.UpdateSend(0, loss: 1);
         cluster.UpdateWait(0, loss: 1);
         Require(
-            RunCheckpoint.ProblemOf(RunCheckpoint.Capture(worker.History, worker.Entry).Value) is null, "the next checkpoint is damaged");
+            CheckpointCodec.ProblemOf(CheckpointCodec.Capture(worker.Ledgers, worker.Handover).Value) is null,
+            "the next checkpoint is damaged");
         return true;
     }
 

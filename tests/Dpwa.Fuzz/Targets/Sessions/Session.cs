@@ -33,7 +33,7 @@ internal sealed class Session
 
     /// <summary>Whether the worker has exchanged.</summary>
     public bool HasExchanged =>
-        _worker.Worker.History.ContainedSteps > _worker.Worker.History.Step
+        _worker.Worker.Ledgers.ContainedSteps > _worker.Worker.Ledgers.Step
         || _worker.Worker.Endpoint.Peers.Statuses(_cluster.Now).Any(peer => peer.Exchanges > 0);
 
     /// <summary>Trains for some steps. Throws if the worker breaks a promise.</summary>
@@ -87,7 +87,7 @@ internal sealed class Session
         if (worker.Model!.Parts.Replica.Newest is { IsAnchor: true })
             worker.Model.Method.Dispose();
         Require(worker.Model.Parts.Replica.Newest is not { IsLeased: true }, "a snapshot is still leased");
-        Require(double.IsFinite(worker.History.Version.Clock) && worker.History.Version.Clock >= 0, "the clock is not a finite number ≥ 0");
+        Require(double.IsFinite(worker.Ledgers.Version.Clock) && worker.Ledgers.Version.Clock >= 0, "the clock is not a finite number ≥ 0");
         for (int i = 0; i < FrameBytes.Layout.Tensors.Length; i++)
             Require(FiniteCopy.IsFinite(_worker.Model.Segment(i), FrameBytes.Layout.Tensors[i].Type), "the model is not finite");
         foreach (PeerStatus status in worker.Endpoint.Peers.Statuses(_cluster.Now))

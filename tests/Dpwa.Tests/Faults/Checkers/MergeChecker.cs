@@ -75,7 +75,7 @@ internal sealed class MergeChecker(Evidence evidence)
     /// <summary>Returns how far the mean may be off in each value, because residuals are quantized and anchors differ.</summary>
     private double[] ErrorOfResiduals(int worker, int[] included, double[][] models)
     {
-        int saver = evidence.Cluster[worker].Worker.Sessions.Current.State.RunEnd!.Announcement!.Rank;
+        int saver = evidence.Cluster[worker].Worker.Sessions.Current.State.Protocol!.Announcement!.Rank;
 
         // A saver that is left out, or says that it has missed updates, has copied one of the others.
         bool hasCopied = !included.Contains(saver) || evidence.Plan.Logs.Of(nameof(LogMessages.MergeStartsFromPeer)).Length > 0;
@@ -121,7 +121,7 @@ internal sealed class MergeChecker(Evidence evidence)
         return error;
 
         Residual? ResidualOf(int one) =>
-            evidence.Cluster[one].Worker.Sessions.Current.State.RunEnd!.Own.Residual is { IsPrivate: false } found ? found : null;
+            evidence.Cluster[one].Worker.Sessions.Current.State.Protocol!.Own.Residual is { IsPrivate: false } found ? found : null;
     }
 
     private void IsMean(double[][] models, double[] merged, double[] error)
@@ -174,7 +174,7 @@ internal sealed class MergeChecker(Evidence evidence)
         HistoryOf(worker).IsSparse
             && _workers.Any(peer => HistoryOf(peer).ContainedSteps > HistoryOf(worker).ContainedSteps + 30 * _workers.Length);
 
-    private ReplicaHistory HistoryOf(int worker) => evidence.Cluster[worker].Worker.History;
+    private ReplicaLedgers HistoryOf(int worker) => evidence.Cluster[worker].Worker.Ledgers;
 
     private WorkerPolicies Policies(int worker) => evidence.Cluster[worker].Worker.Model!.Parts.Policies;
 }

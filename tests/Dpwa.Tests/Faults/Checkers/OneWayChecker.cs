@@ -54,7 +54,7 @@ internal sealed class OneWayChecker : OneWayMethod
     private bool IsDownloading => _host.Download.IsActive;
 
     private ModelInfo Status =>
-        _node.Worker.Model!.Parts.Policies.Annotate(_node.Worker.History.Info, _node.Worker.History.Step);
+        _node.Worker.Model!.Parts.Policies.Annotate(_node.Worker.Ledgers.Info, _node.Worker.Ledgers.Step);
 
     public override void Reset(int blocks)
     {

@@ -35,7 +35,7 @@ internal sealed class PullChecker(Evidence evidence, DecisionChecker decisions)
         if (a == evidence.Plan.Options.ConstantValue)
             evidence.Averaged.Add((worker, evidence.IndexOf(result.Peer!)));
         else if (a == 1)
-            decisions.ReportTransfer(work, node.Worker.History.LiveLedger(new()).ContainedSteps);
+            decisions.ReportTransfer(work, node.Worker.Ledgers.LiveLedger(new()).ContainedSteps);
         else
             Assert.True(a == 0 && evidence.Plan.Options.Bootstrap != BootstrapSource.None, $"a pull has the factor {a}");
     }

@@ -117,7 +117,7 @@ public abstract class LyingPeerSuite(string method)
             Assert.Equal(UpdateOutcome.Averaged, scene.Step().Outcome);
         else
             scene.Fails(UpdateOutcome.Rejected, kind, text);
-        Assert.Equal(kind == FailureKind.None ? 200 : 0, Inside.PartsOf(scene.Worker).History.LiveLedger(new()).Samples);
+        Assert.Equal(kind == FailureKind.None ? 200 : 0, Inside.PartsOf(scene.Worker).Ledgers.LiveLedger(new()).Samples);
     }
 
     [Fact]

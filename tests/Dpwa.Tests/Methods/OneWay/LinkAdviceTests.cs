@@ -17,7 +17,7 @@ public sealed class LinkAdviceTests
     {
         const double megabits = 0.1;
         var trial = new TrialReport { Method = GossipMethods.Sparse, Weights = Weights, StepSeconds = RandomWeights.StepTime.TotalSeconds };
-        double estimated = new RunEstimate(trial).On(megabits).TransferTime;
+        double estimated = new TrialEstimate(trial).On(megabits).TransferTime;
         using var run = new RandomWeights(type) { Network = new VirtualNetworkSettings { BytesPerSecond = megabits * 1e6 / 8 } };
 
         run.Train(300);

@@ -73,7 +73,7 @@ public sealed class CatchUpTests
     {
         using var fleet = new RelayedFleet(workers: 4);
         PollingWorker[] workers = TrainApart(fleet, home => home);
-        workers[Home].Dpwa.Worker.Entry.Rollback.Origin = 1;
+        workers[Home].Dpwa.Worker.Handover.Rollback.Origin = 1;
         Array.ForEach(workers[..Home], worker => fleet.Cluster.Kill(worker.Rank, silently: true));
         fleet.RunUntil(() => workers[Home].HasTrained);
 

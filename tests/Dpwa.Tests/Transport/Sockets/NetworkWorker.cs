@@ -17,7 +17,7 @@ internal sealed class NetworkWorker : IAsyncDisposable
     private readonly SocketHost _host;
     private readonly VirtualModel _model = new(Layout);
     private readonly WorkerParts _worker;
-    private readonly ModelParts _parts;
+    private readonly BoundParts _parts;
     private readonly StepCoordinator _trainer;
     private int _exchanges;
 

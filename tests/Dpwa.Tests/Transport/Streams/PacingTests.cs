@@ -1,4 +1,5 @@
 using Dpwa.Tests.Methods;
+using Dpwa.Tests.Support;
 using Dpwa.Tests.Tensors.Staging;
 
 namespace Dpwa.Tests.Transport.Streams;

@@ -37,7 +37,7 @@ internal static class GoldenFrames
 
     public static readonly ParameterLayout Layout = FrameBytes.Layout;
 
-    private static readonly RunTerms Terms = new(DataKind.Divided, LengthUnit.Epochs, Samples: 50_000, Length: 2);
+    private static readonly PlanTerms Terms = new(DataKind.Divided, LengthUnit.Epochs, Samples: 50_000, Length: 2);
     private static readonly FinalId Final = new(Nonce: 0x61626364, Amount: 0.5, Workers: 1, IsComplete: false);
 
     private static readonly WireMessage Asking = new()
@@ -53,7 +53,7 @@ internal static class GoldenFrames
         ContainedSteps = 5,
         InitialWeights = new(0x21222325, 0x21222325),
         Fingerprint = Layout.Fingerprint,
-        Run = new(0x51525355, Number: 1, RunPrecedence.Shared),
+        Run = new(0x51525355, Number: 1, IdPrecedence.Shared),
     };
 
     private static readonly WireMessage Answering = Asking with
@@ -107,7 +107,7 @@ internal static class GoldenFrames
         new(
             "profile",
             Answering,
-            new ModelProfile(InfoOf(Answering), LedgerOf("snapshot"), HasResidual: true, Size: 4, [2, .. new float[255]]),
+            new MergeProfile(InfoOf(Answering), LedgerOf("snapshot"), HasResidual: true, Size: 4, [2, .. new float[255]]),
             Fields(
                 Nested(1, InfoFields), Nested(2, Nested(1, Number(1, 4)), Nested(1, Number(1, 4), Number(2, 1))), Number(3, 1),
                 Fixed(4, 4.0), Nested(5, Bytes(2f), new byte[4 * 255]))),
@@ -238,7 +238,7 @@ internal static class GoldenFrames
         return name switch
         {
             "goodbye" => new(
-                [(w1 with { Stage = RunStage.Left, Accepted = Final.Nonce, Announced = final }, 0)],
+                [(w1 with { Stage = MergeStage.Left, Accepted = Final.Nonce, Announced = final }, 0)],
                 new("w2", "converged"),
                 new(Final, "w1", "/runs/model.dat", [0x71727374])),
             _ => new([(w1, 0), (w2, 1)], null, null),

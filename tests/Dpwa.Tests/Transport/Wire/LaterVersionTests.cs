@@ -60,14 +60,14 @@ public class LaterVersionTests
     [Fact]
     public void A_run_header_with_more_fields_is_accepted()
     {
-        var run = new RunId(7, 1, RunPrecedence.Shared);
-        var header = new RunHeader(run, Terms: default, Fingerprint: 9, AnnouncedMethod.Sparse, Step: 3) { Experiment = 5, Rank = 2 };
+        var run = new RunId(7, 1, IdPrecedence.Shared);
+        var header = new SenderHeader(run, Terms: default, Fingerprint: 9, AnnouncedMethod.Sparse, Step: 3) { Experiment = 5, Rank = 2 };
         byte[] bytes = new byte[byte.MaxValue];
         var writer = new WireWriter(bytes);
         header.WriteForWorker(ref writer);
         writer.Bytes(Proto.Unknown);
 
-        Assert.Equal(header, RunHeader.Of(new ArrivedCall(MessageType.Ping, bytes[..writer.Length], fields: [])));
+        Assert.Equal(header, SenderHeader.Of(new ArrivedCall(MessageType.Ping, bytes[..writer.Length], fields: [])));
     }
 
     [Fact]
@@ -119,7 +119,7 @@ public class LaterVersionTests
         MessageType.CallsRequest => CallsRequest.Read(call),
         MessageType.Calls => Calls.Read(call),
         MessageType.Greeting => Greeting.Read(call),
-        MessageType.Profile => ModelProfile.Read(call),
+        MessageType.Profile => MergeProfile.Read(call),
         MessageType.BlocksRequest => BlocksRequest.Read(call, blocks: 1),
         MessageType.ExperimentRequest or MessageType.Experiment =>
             new RawMessage(call.Message.Type, new Experiment(Experiment.Read(call).Fingerprints, Experiment.Read(call).IsEnforced).Encoded),

@@ -1,0 +1,116 @@
+using System.Numerics.Tensors;
+using System.Runtime.InteropServices;
+using Dpwa.Hosting;
+using Dpwa.Methods;
+using Dpwa.Simulation;
+using Dpwa.Tests.FinalMerge;
+using Dpwa.Tests.Support;
+
+namespace Dpwa.Tests.Hosting;
+
+/// <summary>Compares the traffic that <c>dpwa run --estimate</c> predicts with that of whole runs in virtual time.</summary>
+public sealed class TrialEstimateTests
+{
+    private const int Steps = 200;
+
+    [Theory]
+    [InlineData(4, 20_000, 1000)]
+    [InlineData(2, 100_000, 100)]
+    [InlineData(4, 100_000, 20)]
+    [InlineData(4, 100_000, 0.2)]
+    [InlineData(8, 50_000, 100)]
+    public void The_traffic_of_sparse_gossip_is_within_a_quarter(int workers, int weights, double megabits) =>
+        Assert.InRange(EstimateOverRun(GossipMethods.Sparse, workers, weights, megabits), 0.75, 1.25);
+
+    [Theory]
+    [Slow]
+    [InlineData(4, 1_000_000, 1)]
+    [InlineData(4, 1_000_000, 20)]
+    [InlineData(4, 5_000_000, 20)]
+    [InlineData(4, 5_000_000, 100)]
+    [InlineData(4, 5_000_000, 1000)]
+    [InlineData(16, 500_000, 100)]
+    public void The_traffic_of_larger_runs_is_within_a_quarter(int workers, int weights, double megabits) =>
+        Assert.InRange(EstimateOverRun(GossipMethods.Sparse, workers, weights, megabits), 0.75, 1.25);
+
+    [Theory]
+    [InlineData(0.001)]
+    [InlineData(0.1)]
+    public void The_traffic_of_a_saturated_link_is_within_a_quarter_at_any_latency(double latency) =>
+        Assert.InRange(EstimateOverRun(GossipMethods.Sparse, workers: 4, weights: 100_000, megabits: 0.3, latency: latency), 0.75, 1.25);
+
+    [Fact]
+    public void The_traffic_includes_running_statistics() =>
+        Assert.InRange(EstimateOverRun(GossipMethods.Sparse, workers: 4, weights: 50_000, megabits: 100, statistics: 2000), 0.75, 1.25);
+
+    [Theory]
+    [InlineData(GossipMethods.AdPsgd)]
+    [InlineData(GossipMethods.GoSgd)]
+    [InlineData(GossipMethods.Pull)]
+    public void Other_methods_send_at_most_their_estimate(string method) =>
+        Assert.InRange(EstimateOverRun(method, workers: 4, weights: 20_000, megabits: 1000), 0.95, 2.5);
+
+    [Fact]
+    public void The_transfer_time_follows_the_formula_of_the_guide()
+    {
+        var estimate = new TrialEstimate(new TrialReport { Method = GossipMethods.Sparse, Weights = 40_000_000, StepSeconds = 0.5 });
+
+        Assert.Equal([128, 25.6, 2.56], estimate.Links.Select(link => Math.Round(link.TransferTime, 6)));
+    }
+
+    /// <summary>Returns the estimate of a worker's upload, divided by the mean upload of a run with its final merge.</summary>
+    private static double EstimateOverRun(
+        string method, int workers, int weights, double megabits, int statistics = 2, double latency = 0.01)
+    {
+        TensorInfo[] tensors =
+        [
+            new("weights", [weights], ElementType.Float32, TensorRole.Parameter),
+            new("running_mean", [statistics], ElementType.Float32, TensorRole.Statistic),
+        ];
+        var layout = new ParameterLayout(tensors);
+        var trial = new TrialReport
+        {
+            Method = method,
+            StepSeconds = RandomWalks.StepTime.TotalSeconds,
+            StepsPerWorker = Steps,
+            BytesPerStep = MethodFactory.EstimateBytesPerStep(method, layout, workers),
+        };
+        double estimate = new TrialEstimate(trial).On(megabits).BytesOfRun!.Value;
+
+        using var fleet = new RandomWalks(workers, layout)
+        {
+            Options = new DpwaOptions { Method = method, FinalModel = FinalModelScope.Saver },
+            Network = new VirtualNetworkSettings { BytesPerSecond = megabits * 1e6 / 8, Latency = latency },
+        };
+        fleet.Train(Steps);
+        fleet.Merge();
+        double sent = fleet.Workers.Average(worker => worker.Dpwa.Status.BytesSent);
+        TestContext.Current.TestOutputHelper!.WriteLine($"Estimated {estimate:N0} bytes, sent {sent:N0}: {estimate / sent:0.00}");
+        return estimate / sent;
+    }
+
+    /// <summary>Workers whose weights have the usual size in a transformer, and move as with Adam at a rate of 0.0002.</summary>
+    private sealed class RandomWalks(int workers, ParameterLayout layout) : Fleet<RandomWalks.Worker>(workers)
+    {
+        private readonly float[] _noise = SparseFleet.Gaussian(2 * (int)layout.Elements, seed: 1);
+
+        protected override Worker CreateWorker(int index) => new(index, layout, _noise);
+
+        internal sealed class Worker(int index, ParameterLayout layout, float[] noise) : FleetWorker(index), IParameterSet
+        {
+            private readonly Random _random = new(index);
+            private readonly float[] _values = [.. noise.Take((int)layout.Elements).Select(value => 0.02f * value)];
+
+            public ParameterLayout Layout => layout;
+
+            public Span<byte> Segment(int index)
+            {
+                int weights = (int)layout.Tensors[0].Elements;
+                return MemoryMarshal.AsBytes(_values.AsSpan(index == 0 ? ..weights : weights..));
+            }
+
+            public override void Learn() =>
+                TensorPrimitives.MultiplyAdd(noise.AsSpan(_random.Next(_values.Length), _values.Length), 0.0002f, _values, _values);
+        }
+    }
+}
