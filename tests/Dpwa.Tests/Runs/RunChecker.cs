@@ -160,7 +160,7 @@ internal static class RunChecker
         / run.Workers.Sum(worker => worker.Batch * worker.Speed);
 
     /// <summary>
-    /// Returns the limit that docs/concepts/run.md states. The workers read on until one model has all samples. With sparse gossip, a
+    /// Bounds the overlap that docs/concepts/run.md describes. The workers read on until one model has all samples. With sparse gossip, a
     /// packet tells them that within a few exchanges. With AD-PSGD, the ledger travels only with whole models, from peer to peer.
     /// </summary>
     private static double MaxRepeatedSteps(SimulatedRun run, double ping)
