@@ -36,7 +36,7 @@ internal sealed class PeerPresence(
 
     private long _stepsSinceFirstPacket;
     private long _stepsSinceOpened;
-    private TimeSpan _openedAt;
+    private TimeSpan _firstStepAt;
 
     /// <summary>Whether the anchor took the progress of steps without peers, so that the residual lacks it.</summary>
     public bool IsAnchorPrivate { get; private set; }
@@ -56,7 +56,6 @@ internal sealed class PeerPresence(
         _hasReceived = false;
         _stepsSinceFirstPacket = 0;
         _stepsSinceOpened = 0;
-        _openedAt = context.Now;
     }
 
     /// <summary>Records a valid packet. Any thread may call it.</summary>
@@ -75,6 +74,9 @@ internal sealed class PeerPresence(
     /// <summary>Counts a step, and tells the runner whether to go on holding updates back.</summary>
     public void Stepped(INeighbors? neighbors)
     {
+        // The streams open before the join, which must not use up the time for which the first updates are held back.
+        if (_stepsSinceOpened == 0)
+            _firstStepAt = context.Now;
         _stepsSinceOpened++;
         if (_hasReceived)
             _stepsSinceFirstPacket++;
@@ -119,7 +121,7 @@ internal sealed class PeerPresence(
     {
         if (context.Peers.Count == 0)
             return false;
-        TimeSpan elapsed = context.Now - _openedAt;
+        TimeSpan elapsed = context.Now - _firstStepAt;
         if (elapsed >= 2 * context.Options.Timeout)
             return false;
         if (_stepsSinceOpened >= MaxOutageSteps && elapsed >= RoundTripsToConnect * (neighbors?.RoundTrip ?? TimeSpan.Zero))
