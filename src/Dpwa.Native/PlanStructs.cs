@@ -126,8 +126,8 @@ internal struct NativeStep
     {
         var input = new StepInput(Loss, Optimizer, ScalingMode, Slope.Read())
         {
-            DrawnBatches = Consumed,
-            ChosenSamples = Counted,
+            Consumed = Consumed,
+            Counted = Counted,
             Tokens = Tokens,
             HasTracker = HasTracker != 0,
         };

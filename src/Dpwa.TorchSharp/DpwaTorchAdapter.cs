@@ -304,7 +304,7 @@ public sealed class DpwaTorchAdapter : IDisposable
     }
 
     /// <summary>Ends a step like <see cref="UpdateWait"/> if one is under way, and returns the engine's report for the next.</summary>
-    internal StepReport EndStep(in StepInput input)
+    internal StepReport Advance(in StepInput input)
     {
         _comparison.AfterStep();
         return Worker.Step(input, Timeout.InfiniteTimeSpan)!.Value;

@@ -477,7 +477,7 @@ public abstract partial class DpwaTraining : IDisposable
     /// <summary>Lets the engine end the step that is under way, if there is one, and takes its report for the next.</summary>
     private void Advance(long tokens)
     {
-        _report = Adapter.EndStep(new StepInput(_loss, _step.Kind, _scalingMode, _step.TakeSlope()) { Tokens = tokens });
+        _report = Adapter.Advance(new StepInput(_loss, _step.Kind, _scalingMode, _step.TakeSlope()) { Tokens = tokens });
         RunMetrics now = Worker.View.Metrics;
         long steps = Worker.View.PlannedSteps;
         _metrics = steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now;
@@ -513,7 +513,7 @@ public abstract partial class DpwaTraining : IDisposable
         _step.End();
         if (!_report.Continues)
             Finish(_cancellation);
-        return _report.Update!.Value;
+        return _report.Update ?? new() { Outcome = UpdateOutcome.Skipped };
     }
 
     private void CheckBatches()

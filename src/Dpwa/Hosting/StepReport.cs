@@ -10,10 +10,10 @@ namespace Dpwa.Hosting;
 internal readonly record struct StepInput(double Loss, OptimizerKind Optimizer, ScalingMode Scaling, Slope? Slope)
 {
     /// <summary>The drawn batches that the step has trained on, unless the loader has reported them to the queue itself.</summary>
-    public int DrawnBatches { get; init; }
+    public int Consumed { get; init; }
 
     /// <summary>The samples of the step, if the program chooses them and the plan only counts them.</summary>
-    public int ChosenSamples { get; init; }
+    public int Counted { get; init; }
 
     public long Tokens { get; init; }
 
@@ -21,7 +21,11 @@ internal readonly record struct StepInput(double Loss, OptimizerKind Optimizer, 
     public bool HasTracker { get; init; }
 }
 
-/// <summary>What the engine reports between two steps. To give both languages another value, add it here.</summary>
+/// <summary>What the engine reports between two steps.</summary>
+/// <remarks>
+/// <see cref="Worker.Step"/> fills it. TorchSharp's <c>DpwaTraining</c> keeps the latest one, and the C interface copies it into
+/// <c>dpwa_step_state</c> for Python. Values that a program may read at any time are in <see cref="TrainingView"/>.
+/// </remarks>
 internal readonly record struct StepReport
 {
     /// <summary>The outcome of the exchange; null if no step had begun.</summary>

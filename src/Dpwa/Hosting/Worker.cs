@@ -184,7 +184,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         _parts.Sessions.BeginNextIfEnded();
         Loop.Begin(request);
         _parts.Rejections.Begin();
-        _isPlanNew = request.Length > 0;
+        _isPlanNew = true;
         if (request.StepsDone > 0)
             Checkpoints.ImportSteps(request.StepsDone);
     }
@@ -241,7 +241,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     /// <param name="limit">The limit of this call.</param>
     public StepReport? Step(in StepInput input, TimeSpan limit)
     {
-        Loop.Batches.Count(input.DrawnBatches, input.ChosenSamples, input.Tokens);
+        Loop.Batches.Count(input.Consumed, input.Counted, input.Tokens);
         _parts.Sessions.Role.HasTracker = input.HasTracker;
         UpdateResult? update = null;
         if (IsInStep)
@@ -251,12 +251,12 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
                 return null;
         }
 
-        if (Continues(limit) is not { } continues)
+        if (!TryEnter(limit))
             return null;
         return new StepReport
         {
             Update = update,
-            Continues = continues,
+            Continues = Loop.Continues(Session.Watch),
             Scale = Scale(input.Optimizer, input.Scaling, input.Slope),
             IsMain = View.IsMain,
             StandsIn = _parts.Sessions.Role.IsTemporary,
@@ -270,15 +270,19 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         where T : IBinaryInteger<T>
     {
         BatchQueue batches = Batches;
-        if (Continues(limit) is not { } continues)
+        PlanRequest request = Loop.Plan.Request!;
+
+        // Only the first batch enters the run. A vector can be replaced only in a call that lends it, so its first step does that.
+        bool entersRun = _isPlanNew && Vector is null;
+        if (entersRun && !TryEnter(limit))
             return null;
-        if (_isPlanNew && !continues && !View.IsEnding)
+        bool continues = Loop.Continues(Session.Watch);
+        if (_isPlanNew && !continues && !View.IsEnding && request.Length > 0)
             _runtime.Log.Once("empty loop")?.LoopIsEmpty();
         _isPlanNew = false;
         if (!continues)
             return [];
 
-        PlanRequest request = Loop.Plan.Request!;
         DrawnBatch batch = batches.Draw(request.Batch);
         batches.Consume();
         return request.Samples == 0 ? [T.Zero] : batch.IndicesIn<T>(request.Samples);
@@ -435,19 +439,15 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             Steps.Rescue.Restore();
     }
 
-    /// <summary>Returns true if the loop should take another step. Before the first, a late worker copies a peer's model.</summary>
-    private bool? Continues(TimeSpan limit)
+    /// <summary>Makes sure that this worker is in the run, and may stay. Before the first step, a late one copies a peer's model.</summary>
+    private bool TryEnter(TimeSpan limit)
     {
-        // A vector can be replaced only in a call that lends it, so such a worker enters the run when it begins a step.
-        if (Vector is not null)
-            return Loop.Continues(Session.Watch);
-
         if (JoinIfNeeded(limit) is null)
-            return null;
+            return false;
         _refusals.ThrowIfRefused();
         _parts.Rejections.Enter();
         Session.Watch.Begin();
-        return Loop.Continues(Session.Watch);
+        return true;
     }
 
     private async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit)

@@ -31,11 +31,13 @@ internal static class WorkerInternals
         public PostMergeDuties? Ended => worker.Parts.Sessions.Current.Ended;
 
         public bool NeedsModel => NeedsModelOf(worker);
+
+        /// <summary>Does the middle of <see cref="Worker.Step"/>: it asks whether the loop goes on, without ending a step.</summary>
+        public bool? Continues(TimeSpan limit) => TryEnter(worker, limit) ? worker.Loop.Continues(worker.Parts.Watch) : null;
     }
 
-    /// <summary>Asks whether the loop goes on, without ending a step or drawing a batch.</summary>
     [UnsafeAccessor(UnsafeAccessorKind.Method)]
-    public static extern bool? Continues(this Worker worker, TimeSpan limit);
+    private static extern bool TryEnter(Worker worker, TimeSpan limit);
 
     [UnsafeAccessor(UnsafeAccessorKind.Method)]
     private static extern ValueTask<UpdateResult?> EndStepAsync(Worker worker, double loss, WaitUntil wait, TimeSpan limit);

@@ -123,21 +123,31 @@ internal sealed class RelayHost : IEndpointOwner
 
         // A run that is not open has no machines, so a question about them opens none.
         if (link.Message.Type == MessageType.RosterRequest)
-            return Relays.FirstOrDefault(relay => relay.Endpoint.Cluster == link.Message.Envelope.Cluster)?.Endpoint;
+            return OpenRunOf(link)?.Relay.Endpoint;
 
-        // These two read the disk, so they must not hold the lock for which every new connection waits.
+        // CloseDeleted and FindName read the disk, so they must not hold the lock for which every new connection waits.
         CloseDeleted();
-        string name = FindRun(link) ?? throw CloseFrames.Send(link.Duplex, CloseReason.NoSuchRun, "the relay has no run of this name");
         lock (_lock)
         {
-            HostedRun run = _openRuns.GetOrAdd(name, Open, link);
-            run.UsedAt = Endpoint.Now;
-            return run.Relay.Endpoint;
+            if (OpenRunOf(link) is { } open)
+                return Use(open);
         }
+
+        string name = FindName(link) ?? throw CloseFrames.Send(link.Duplex, CloseReason.NoSuchRun, "the relay has no run of this name");
+        lock (_lock)
+            return Use(_openRuns.GetOrAdd(name, Open, link));
     }
 
-    /// <summary>Returns the run of a message. Only a request for a rank has its name, and may start it. Others have its hash.</summary>
-    private string? FindRun(Link link)
+    private HostedRun? OpenRunOf(Link link) => Runs.FirstOrDefault(run => run.Relay.Endpoint.Cluster == link.Message.Envelope.Cluster);
+
+    private RpcEndpoint Use(HostedRun run)
+    {
+        run.UsedAt = Endpoint.Now;
+        return run.Relay.Endpoint;
+    }
+
+    /// <summary>Names a run that is not open. Only a request for a rank has its name, and may start it. Others have its hash.</summary>
+    private string? FindName(Link link)
     {
         bool IsAddressed(string name) => NameHash.Of((Endpoint.Options with { Run = name }).Scope) == link.Message.Envelope.Cluster;
 
@@ -149,7 +159,7 @@ internal sealed class RelayHost : IEndpointOwner
         }
 
         // The run without a name is always known.
-        return _openRuns.Keys.Append("").FirstOrDefault(IsAddressed) ?? Folder?.Runs.FirstOrDefault(IsAddressed);
+        return IsAddressed("") ? "" : Folder?.Runs.FirstOrDefault(IsAddressed);
     }
 
     /// <summary>Closes the runs without machines whose files the operator has deleted. Their names are then free again.</summary>
