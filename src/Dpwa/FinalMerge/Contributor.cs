@@ -138,7 +138,7 @@ internal sealed class Contributor(
             // A peer that has finished answers "busy" until it has stopped its updates, which it is about to do.
             // Neither that nor an outage counts against it.
             WorkerEntry? entry = members.View.FindAwaited(peer.Id);
-            bool isComing = failure.Kind == FailureKind.Busy && entry?.Stage == MergeStage.Finished;
+            bool isComing = failure.Kind == FailureKind.Busy && entry?.Stage == RunStage.Finished;
             if (isComing || heartbeats.Liveness.MayBeInOutage(peer.Id))
                 failures = 0;
             else

@@ -93,10 +93,10 @@ internal sealed class EndProtocol(
     public void DropLateUpdates() => method.DropLateUpdates();
 
     /// <summary>Moves this worker to its next stage, and returns that. A successor announces the model that it has accepted.</summary>
-    public MergeStage Apply(EndEvent happened, MergeView? view = null)
+    public RunStage Apply(EndEvent happened, MergeView? view = null)
     {
-        MergeStage next = EndRules.Next(view ?? View, happened);
-        heartbeats.Publish(self => self with { Stage = next, Announced = next == MergeStage.Saver ? Result : self.Announced });
+        RunStage next = EndRules.Next(view ?? View, happened);
+        heartbeats.Publish(self => self with { Stage = next, Announced = next == RunStage.Saver ? Result : self.Announced });
         return next;
     }
 
@@ -107,7 +107,7 @@ internal sealed class EndProtocol(
         Apply(EndEvent.LoopEnded);
 
         // Finishing triggers another connection attempt to dead peers. Give it time, because the network may have recovered.
-        if (members.View.Gone.Any(peer => peer.Stage != MergeStage.Left))
+        if (members.View.Gone.Any(peer => peer.Stage != RunStage.Left))
             await context.PauseAsync(heartbeats.Interval).ConfigureAwait(false);
 
         await AwaitResultAsync().ConfigureAwait(false);
@@ -122,7 +122,7 @@ internal sealed class EndProtocol(
     public async Task ObtainWeightsAsync()
     {
         bool hasWeights = await download.TryAsync(Result!).ConfigureAwait(false);
-        if (!hasWeights && View.Self.Stage == MergeStage.Saver)
+        if (!hasWeights && View.Self.Stage == RunStage.Saver)
             await MergeAsync(Result!.Id.Nonce, mayWrite: static () => true).ConfigureAwait(false);
     }
 
@@ -178,7 +178,7 @@ internal sealed class EndProtocol(
     /// <summary>Accepts a peer's final model, or else makes one if that is due.</summary>
     private async Task<Attempt> TryEndAsync(TrainerWait wait)
     {
-        if (members.View.AnyIs(MergeStage.Saver) || !members.View.AnyIs(MergeStage.Training))
+        if (members.View.AnyIs(RunStage.Saver) || !members.View.AnyIs(RunStage.Training))
             await FreezeAsync().ConfigureAwait(false);
 
         WorkerEntry? announcement = AnnouncementIn(View);
@@ -200,8 +200,8 @@ internal sealed class EndProtocol(
         bool skipsStragglers = HasResidual && !Request.IsNonIid && Ledger.IsFull;
         if (!wait.IsOver(view, skipsStragglers))
             return Attempt.MustWait;
-        MergeStage stage = Apply(EndEvent.MergeIsDue, view);
-        if (stage != MergeStage.Saver)
+        RunStage stage = Apply(EndEvent.MergeIsDue, view);
+        if (stage != RunStage.Saver)
             return Attempt.MustWait;
 
         await MergeAsync(announcement?.Announced!.Id.Nonce, mayWrite: ConfirmRole).ConfigureAwait(false);
@@ -209,7 +209,7 @@ internal sealed class EndProtocol(
     }
 
     /// <summary>Yields the role if a rival has appeared during the merge. Returns true if this worker keeps it.</summary>
-    private bool ConfirmRole() => Apply(EndEvent.MeanIsReady) == MergeStage.Saver;
+    private bool ConfirmRole() => Apply(EndEvent.MeanIsReady) == RunStage.Saver;
 
     /// <summary>Returns a peer that has announced a final model, preferably the present saver.</summary>
     private static WorkerEntry? AnnouncementIn(MergeView view) =>
@@ -233,8 +233,8 @@ internal sealed class EndProtocol(
 
         Announcement = announcement;
         heartbeats.Publish(self => self with { Accepted = final.Id.Nonce });
-        MergeStage stage = Apply(EndEvent.ResultArrived);
-        if (stage == MergeStage.Saver)
+        RunStage stage = Apply(EndEvent.ResultArrived);
+        if (stage == RunStage.Saver)
             await ObtainWeightsAsync().ConfigureAwait(false);
         return true;
     }
@@ -332,7 +332,7 @@ internal sealed class EndProtocol(
         if (method.Residual is not null || Announcement!.Id != context.Id)
             return;
         TimeSpan deadline = context.Now + TimeToSpread;
-        while (members.View.AnyIs(MergeStage.Finished) && context.Now < deadline)
+        while (members.View.AnyIs(RunStage.Finished) && context.Now < deadline)
             await context.PauseAsync(ShortPause).ConfigureAwait(false);
     }
 
@@ -342,7 +342,7 @@ internal sealed class EndProtocol(
         bool hasAcceptedModel = peer.Accepted != 0;
         if (hasAcceptedModel)
             return false;
-        if (peer.Stage != MergeStage.Training)
+        if (peer.Stage != RunStage.Training)
             return true;
 
         // A peer that still trains is worth waiting for only if it will stop after its present step.

@@ -1,9 +1,9 @@
 using Dpwa.Membership;
-using static Dpwa.Membership.MergeStage;
+using static Dpwa.Membership.RunStage;
 
 namespace Dpwa.FinalMerge;
 
-/// <summary>The events that change a worker's <see cref="MergeStage"/>.</summary>
+/// <summary>The events that change a worker's <see cref="RunStage"/>.</summary>
 internal enum EndEvent
 {
     /// <summary>The worker has taken its last step, and has sent its last messages.</summary>
@@ -44,9 +44,9 @@ internal static class EndRules
     /// The membership table, without the peers whose final model this worker rejects, or whose save has timed out.
     /// </param>
     /// <param name="happened">The event.</param>
-    public static MergeStage Next(MergeView view, EndEvent happened) => (view.Self.Stage, happened) switch
+    public static RunStage Next(MergeView view, EndEvent happened) => (view.Self.Stage, happened) switch
     {
-        (MergeStage.Training, EndEvent.LoopEnded) => Finished,
+        (RunStage.Training, EndEvent.LoopEnded) => Finished,
 
         (Finished, EndEvent.MergeIsDue) when MayMerge(view) => Saver,
         (Saver, EndEvent.MeanIsReady) when IsCutOff(view) || HasRival(view) => Finished,
@@ -60,7 +60,7 @@ internal static class EndRules
         (Saver, EndEvent.SaveFailed) => Resigned,
 
         (_, EndEvent.GaveUp) => Left,
-        (Left, EndEvent.Rejoined) => MergeStage.Training,
+        (Left, EndEvent.Rejoined) => RunStage.Training,
         (var stage, _) => stage,
     };
 
@@ -68,7 +68,7 @@ internal static class EndRules
     public static WorkerEntry SaverIn(MergeView view) => FirstOf(view, Finished, Standby);
 
     /// <summary>Returns the live saver, or else the lowest rank among this worker and the peers in the given stages.</summary>
-    private static WorkerEntry FirstOf(MergeView view, params MergeStage[] stages) => view.Awaited
+    private static WorkerEntry FirstOf(MergeView view, params RunStage[] stages) => view.Awaited
         .Where(peer => peer.Stage == Saver || stages.Contains(peer.Stage))
         .Append(view.Self)
         .OrderByDescending(worker => worker.Stage == Saver)

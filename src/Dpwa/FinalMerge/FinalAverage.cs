@@ -81,7 +81,7 @@ internal sealed class FinalAverage(
         [
             .. from peer in context.Peers.Ids.Except(_ownerVerdicts.Keys).Select(context.Peers.Record).OfType<PeerRecord>()
                let entry = view.FindAwaited(peer.Id)
-               where !view.IsGone(peer.Id) && entry is null or { Stage: not MergeStage.Training, HoldsModel: false }
+               where !view.IsGone(peer.Id) && entry is null or { Stage: not RunStage.Training, HoldsModel: false }
                orderby peer.IsUnreachable && !transport.IsConnected(peer.Id), entry?.Steps descending
                select new Contributor(context, transport, heartbeats, members, _layout, peer),
         ];

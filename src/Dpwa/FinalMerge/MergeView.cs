@@ -39,5 +39,5 @@ internal sealed record MergeView(MembershipSnapshot Members, WorkerEntry[] Await
     public bool IsGone(ulong peer) => Array.Exists(Gone, entry => entry.Id == peer);
 
     /// <summary>Returns true if an awaited peer is in a stage; otherwise, false.</summary>
-    public bool AnyIs(MergeStage stage) => Array.Exists(Awaited, peer => peer.Stage == stage);
+    public bool AnyIs(RunStage stage) => Array.Exists(Awaited, peer => peer.Stage == stage);
 }

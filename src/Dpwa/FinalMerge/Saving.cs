@@ -59,7 +59,7 @@ internal sealed class Saving(
     public event Action? Failed;
 
     /// <summary>Whether this worker is the saver.</summary>
-    public bool Saves => View.Self.Stage == MergeStage.Saver;
+    public bool Saves => View.Self.Stage == RunStage.Saver;
 
     /// <summary>Whether this worker must write the current save.</summary>
     public bool IsDue => Saves && !Has(_save);
@@ -89,7 +89,7 @@ internal sealed class Saving(
         {
             if (!_hasFailed || Saver.Path is not null)
                 return false;
-            bool hasSuccessor = View.Awaited.Any(peer => peer.Stage is MergeStage.Finished or MergeStage.Standby or MergeStage.Saver);
+            bool hasSuccessor = View.Awaited.Any(peer => peer.Stage is RunStage.Finished or RunStage.Standby or RunStage.Saver);
             return !CanFailOver || !hasSuccessor;
         }
     }
@@ -108,7 +108,7 @@ internal sealed class Saving(
             SavedResult? saved = _own ?? View.Saved;
             if (saved is not null)
                 return (saved.Worker, saved.Path is "" ? null : saved.Path);
-            if (EndRules.SaverIn(View) is { Stage: MergeStage.Saver } saver)
+            if (EndRules.SaverIn(View) is { Stage: RunStage.Saver } saver)
                 return (saver.Name, null);
             return (end.Announcement!.Name, null);
         }
@@ -223,13 +223,13 @@ internal sealed class Saving(
     {
         if (GoesOn || Has(Ended))
             return true;
-        return IsSettled && !View.AnyIs(MergeStage.Saver);
+        return IsSettled && !View.AnyIs(RunStage.Saver);
     }
 
     private bool IsNeededByStandby()
     {
         MergeView view = View;
-        WorkerEntry[] standbys = Array.FindAll(view.Awaited, peer => peer.Stage == MergeStage.Standby);
+        WorkerEntry[] standbys = Array.FindAll(view.Awaited, peer => peer.Stage == RunStage.Standby);
         if (standbys.Any(peer => peer.KnownSaves < view.Saved?.Saves.Length))
             return true;
         return standbys.Any(peer => !peer.HoldsModel) && view.Self.HoldsModel && GoesOn;
@@ -262,8 +262,8 @@ internal sealed class Saving(
 
             WorkerEntry saver = EndRules.SaverIn(view);
             StartTimeoutOf(saver);
-            MergeStage stage = end.Apply(EndEvent.SaveIsDue, view);
-            if (stage == MergeStage.Saver)
+            RunStage stage = end.Apply(EndEvent.SaveIsDue, view);
+            if (stage == RunStage.Saver)
             {
                 context.Log.StepsInAsSaver();
                 continue;

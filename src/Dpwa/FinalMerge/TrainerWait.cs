@@ -38,7 +38,7 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     /// <summary>Updates <see cref="IsStranded"/>. Call it with each new membership table.</summary>
     public void Observe(MergeView view)
     {
-        bool awaitsOthers = TrainersIn(view).Length > 0 || view.AnyIs(MergeStage.Saver);
+        bool awaitsOthers = TrainersIn(view).Length > 0 || view.AnyIs(RunStage.Saver);
         bool isCutOff = view.WithoutRoute.Length > 0 && !view.Members.AnyIs(MemberStatus.Suspect);
         if (isCutOff && !awaitsOthers)
             _strandedAt ??= Elapsed;
@@ -112,7 +112,7 @@ internal sealed class TrainerWait(WorkerContext context, Heartbeats heartbeats, 
     {
         if (view.Awaited.Append(view.Self).Any(worker => worker is { HasStoppedWaiting: true, Accepted: 0 }))
             return [];
-        return Array.FindAll(view.Awaited, peer => peer.Stage == MergeStage.Training);
+        return Array.FindAll(view.Awaited, peer => peer.Stage == RunStage.Training);
     }
 
     private void Report(MergeView view)

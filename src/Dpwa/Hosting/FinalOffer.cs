@@ -38,7 +38,7 @@ internal sealed class FinalOffer(
         get
         {
             WorkerEntry self = heartbeats.View.Self;
-            bool isSaver = self.HoldsModel && self.Stage is MergeStage.Saver or MergeStage.Resigned;
+            bool isSaver = self.HoldsModel && self.Stage is RunStage.Saver or RunStage.Resigned;
             return isSaver && _final is { } final ? OfferOfMean(final, self.Rank) : null;
         }
     }

@@ -256,7 +256,7 @@ internal sealed class PostMergeDuties
             return true;
 
         // A standby that has neither left nor heard of a save may still take over.
-        return _heartbeats.View.All.Any(entry => entry is { Stage: MergeStage.Standby, KnownSaves: 0 });
+        return _heartbeats.View.All.Any(entry => entry is { Stage: RunStage.Standby, KnownSaves: 0 });
     }
 
     private void NoteRescueFile(string? path)

@@ -57,7 +57,7 @@ internal sealed class Handover(
         var run = new RunDescription(heartbeats.Header, heartbeats.Lifetime.Counts(), fingerprints) { Origin = Rollback.Origin };
 
         // A training that begins from the checkpoint of a final model is a new run, which may well have other data.
-        if (!isForCheckpoint || run.Header.Run.Precedence != IdPrecedence.Ended)
+        if (!isForCheckpoint || run.Header.Run.Precedence != RunPrecedence.Ended)
             run = run with { Datasets = currentData().Datasets };
         if (isForCheckpoint)
             return run with { Header = run.Header.Run.IsResumable ? run.Header : default };

@@ -34,7 +34,7 @@ internal sealed class Heartbeats
 
         // A fresh worker draws a random run ID. A restarted one instead joins whichever run it finds, even one that has
         // ended.
-        OwnHeader = new(endpoint, number, isReturning ? IdPrecedence.Returning : IdPrecedence.Drawn);
+        OwnHeader = new(endpoint, number, isReturning ? RunPrecedence.Returning : RunPrecedence.Drawn);
         Experiments = new PeerExperiments(endpoint, OwnHeader);
         Lifetime = new(endpoint, _shared, OwnHeader);
         Liveness = new(endpoint, _shared, isStarting);
@@ -132,7 +132,7 @@ internal sealed class Heartbeats
         if (after == before || _isClosed)
             return false;
 
-        if (before.Stage == MergeStage.Training && after.Stage != MergeStage.Training)
+        if (before.Stage == RunStage.Training && after.Stage != RunStage.Training)
             Sender.RequestRedial();
         table.Publish(after);
         bool hasAcceptedFinalModel = after.Accepted != 0;
@@ -184,7 +184,7 @@ internal sealed class Heartbeats
 
     private byte[] Leave(MembershipTable current)
     {
-        _shared.Edit(table => table.Publish(table.Self with { Stage = MergeStage.Left }));
+        _shared.Edit(table => table.Publish(table.Self with { Stage = RunStage.Left }));
         return Liveness.IsTracking ? MembershipFormat.Encode(current.ToMessage()) : [];
     }
 

@@ -158,7 +158,7 @@ internal static class MembershipFormat
             Ranks = ranks,
             Incarnation = fields.Incarnation,
             Heartbeat = Count(fields.Heartbeat),
-            Stage = (MergeStage)Untrusted.Known(fields.Stage),
+            Stage = (RunStage)Untrusted.Known(fields.Stage),
             Steps = Count(fields.Steps),
             Samples = Count(fields.Samples),
             OwnSamples = Count(fields.OwnSamples),

@@ -104,7 +104,7 @@ internal sealed class MembershipSnapshot(WorkerEntry self, WorkerEntry[] peers)
         {
             foreach (WorkerEntry peer in Live)
             {
-                if (peer.Stage == MergeStage.Training && peer.Precedes(Self))
+                if (peer.Stage == RunStage.Training && peer.Precedes(Self))
                     return false;
             }
 
@@ -119,7 +119,7 @@ internal sealed class MembershipSnapshot(WorkerEntry self, WorkerEntry[] peers)
         {
             foreach (WorkerEntry peer in Live)
             {
-                if (peer.Stage == MergeStage.Training && IsPreferredAsMain(peer))
+                if (peer.Stage == RunStage.Training && IsPreferredAsMain(peer))
                     return false;
             }
 

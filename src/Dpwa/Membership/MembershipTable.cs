@@ -228,7 +228,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     public HashSet<ulong> RecentlyHeard() =>
     [
         .. _peers.Values
-            .Where(peer => peer.HasJoined && (peer.Stage != MergeStage.Saver || peer.HoldsModel))
+            .Where(peer => peer.HasJoined && (peer.Stage != RunStage.Saver || peer.HoldsModel))
             .Select(peer => peer.Id)
             .Where(peer => _detector.SilenceOf(peer) <= FailureDetector.Usual),
     ];
@@ -304,7 +304,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
 
     private MemberStatus StatusOf(WorkerEntry peer)
     {
-        if (peer.Stage == MergeStage.Left)
+        if (peer.Stage == RunStage.Left)
             return MemberStatus.Left;
         if (_detector.IsAlive(peer.Id))
             return peer.HasJoined ? MemberStatus.Alive : MemberStatus.Expected;
@@ -332,7 +332,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     }
 
     private static WorkerEntry Restarted(WorkerEntry old) =>
-        old with { Stage = MergeStage.Training, Announced = null, Accepted = 0, HoldsModel = false, HasStoppedWaiting = false };
+        old with { Stage = RunStage.Training, Announced = null, Accepted = 0, HoldsModel = false, HasStoppedWaiting = false };
 
     /// <summary>
     /// Returns the ticks since a peer's last sign of life. For a dead peer, the same number also encodes the cause.
@@ -355,14 +355,14 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
         {
             // An evicted entry can return by gossip. It must keep its age, or a dead worker would appear alive forever.
             _detector.Heard(entry.Id, ticksAgo: silence + 1);
-            return entry.Stage != MergeStage.Training && _peers.Count < MembershipFormat.MaxEntries;
+            return entry.Stage != RunStage.Training && _peers.Count < MembershipFormat.MaxEntries;
         }
 
         if (silence < FailureDetector.Dead)
             _detector.Heard(entry.Id);
         return UrgentFieldsOf(known) != UrgentFieldsOf(entry);
 
-        static (MergeStage, uint, int, bool, bool, bool) UrgentFieldsOf(WorkerEntry one) =>
+        static (RunStage, uint, int, bool, bool, bool) UrgentFieldsOf(WorkerEntry one) =>
             (one.Stage, one.Accepted, one.KnownSaves, one.HoldsModel, one.HasStoppedWaiting, one.IsStalled);
     }
 
@@ -414,7 +414,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
 
     /// <summary>The saver matters most, then the workers that are furthest behind, then those that are next in line.</summary>
     private (bool IsSaver, bool IsLive, bool WasHeard, int EarlierStage, int LowerRank, ulong Id) Importance(WorkerEntry peer) =>
-        (peer.Stage == MergeStage.Saver || peer.Announced is not null, WithStatus(peer).IsLive, peer.HasJoined,
+        (peer.Stage == RunStage.Saver || peer.Announced is not null, WithStatus(peer).IsLive, peer.HasJoined,
             -(int)peer.Stage, -peer.Rank, peer.Id);
 
     private readonly record struct StepCounts(long Steps, long Samples, TimeSpent Time, TimeSpan? FirstStepAge);

@@ -16,7 +16,7 @@ internal sealed class OwnHeader
     private RunId _id;
     private PlanTerms _terms;
 
-    public OwnHeader(RpcEndpoint endpoint, byte number, IdPrecedence precedence)
+    public OwnHeader(RpcEndpoint endpoint, byte number, RunPrecedence precedence)
     {
         _endpoint = endpoint;
         _id = DrawId(number, precedence);
@@ -65,14 +65,14 @@ internal sealed class OwnHeader
     public void Restore(uint id)
     {
         lock (_lock)
-            _id = _id with { Value = id, Precedence = IdPrecedence.Restored };
+            _id = _id with { Value = id, Precedence = RunPrecedence.Restored };
     }
 
     /// <summary>Notes that the run has its final model, so that workers of a fresh start no longer join it.</summary>
     public void MarkEnded()
     {
         lock (_lock)
-            _id = _id with { Precedence = IdPrecedence.Ended };
+            _id = _id with { Precedence = RunPrecedence.Ended };
     }
 
     /// <summary>Draws the ID of this process's next run, whose terms are not known yet.</summary>
@@ -80,7 +80,7 @@ internal sealed class OwnHeader
     {
         lock (_lock)
         {
-            _id = DrawId(_id.NextNumber, IdPrecedence.Drawn);
+            _id = DrawId(_id.NextNumber, RunPrecedence.Drawn);
             _terms = default;
         }
     }
@@ -106,5 +106,5 @@ internal sealed class OwnHeader
     }
 
     /// <summary>Returns a random ID. Its lowest bit is set, because the value 0 stands for a tool.</summary>
-    private RunId DrawId(byte number, IdPrecedence precedence) => new(_endpoint.Nonce(number) | 1, number, precedence);
+    private RunId DrawId(byte number, RunPrecedence precedence) => new(_endpoint.Nonce(number) | 1, number, precedence);
 }

@@ -68,7 +68,7 @@ internal sealed class PeerLiveness(RpcEndpoint endpoint, SharedMembership shared
     public WorkerEntry[] FindLateStarters()
     {
         MembershipSnapshot view = shared.View;
-        if (view.Self.Stage != MergeStage.Finished)
+        if (view.Self.Stage != RunStage.Finished)
             return [];
         return [.. view.All.Where(peer => !peer.HasJoined && IsStarting(peer.Name))];
     }

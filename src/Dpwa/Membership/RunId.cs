@@ -6,7 +6,7 @@ namespace Dpwa.Membership;
 /// The precedence of a worker's <see cref="RunId"/>. When two workers meet, the higher precedence wins. The values are part
 /// of the protocol.
 /// </summary>
-internal enum IdPrecedence : byte
+internal enum RunPrecedence : byte
 {
     /// <summary>The worker was restarted and has lost its run ID. It joins whichever run it finds, even one that has ended.</summary>
     Returning,
@@ -32,7 +32,7 @@ internal enum IdPrecedence : byte
 /// <param name="Number">The position among the runs of one command, such as the folds of a cross-validation, from 1.</param>
 /// <param name="Precedence">The precedence of the ID.</param>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
-internal readonly record struct RunId(uint Value, byte Number, IdPrecedence Precedence)
+internal readonly record struct RunId(uint Value, byte Number, RunPrecedence Precedence)
 {
     /// <summary>The number of the next run of the same command. It wraps around to 2, so that 1 always means a new start.</summary>
     public byte NextNumber => (byte)(Number == byte.MaxValue ? 2 : Number + 1);
@@ -43,8 +43,8 @@ internal readonly record struct RunId(uint Value, byte Number, IdPrecedence Prec
     /// </summary>
     public bool IsResumable => Precedence switch
     {
-        IdPrecedence.Shared or IdPrecedence.Restored => true,
-        IdPrecedence.Drawn => Number > 1,
+        RunPrecedence.Shared or RunPrecedence.Restored => true,
+        RunPrecedence.Drawn => Number > 1,
         _ => false,
     };
 
@@ -70,7 +70,7 @@ internal readonly record struct RunId(uint Value, byte Number, IdPrecedence Prec
 
     /// <summary>Returns true if the two workers have resumed different runs; otherwise, false.</summary>
     public bool HasOtherCheckpointThan(in RunId peer) =>
-        Precedence == IdPrecedence.Restored && peer.Precedence == IdPrecedence.Restored && Value != peer.Value;
+        Precedence == RunPrecedence.Restored && peer.Precedence == RunPrecedence.Restored && Value != peer.Value;
 
     /// <summary>Returns this worker's ID after it has met a peer; null if the two belong to different runs.</summary>
     /// <param name="peer">The peer's ID.</param>
@@ -91,7 +91,7 @@ internal readonly record struct RunId(uint Value, byte Number, IdPrecedence Prec
     {
         if (Value == peer.Value)
             return false;
-        return EitherIs(IdPrecedence.Ended, peer) && !EitherIs(IdPrecedence.Returning, peer);
+        return EitherIs(RunPrecedence.Ended, peer) && !EitherIs(RunPrecedence.Returning, peer);
     }
 
     /// <summary>Returns the value with the higher precedence, or the smaller of two with the same precedence.</summary>
@@ -102,19 +102,19 @@ internal readonly record struct RunId(uint Value, byte Number, IdPrecedence Prec
         return Precedence > peer.Precedence ? Value : peer.Value;
     }
 
-    private IdPrecedence PrecedenceAfterMeeting(in RunId peer)
+    private RunPrecedence PrecedenceAfterMeeting(in RunId peer)
     {
-        if (Precedence == IdPrecedence.Ended)
-            return IdPrecedence.Ended;
+        if (Precedence == RunPrecedence.Ended)
+            return RunPrecedence.Ended;
 
         // The peer's end does not carry over, because this worker has not accepted the final model yet.
-        if (peer.Precedence == IdPrecedence.Ended)
-            return IdPrecedence.Shared;
-        return EitherIs(IdPrecedence.Restored, peer) ? IdPrecedence.Restored : IdPrecedence.Shared;
+        if (peer.Precedence == RunPrecedence.Ended)
+            return RunPrecedence.Shared;
+        return EitherIs(RunPrecedence.Restored, peer) ? RunPrecedence.Restored : RunPrecedence.Shared;
     }
 
-    private bool EitherIs(IdPrecedence precedence, in RunId peer) => Precedence == precedence || peer.Precedence == precedence;
+    private bool EitherIs(RunPrecedence precedence, in RunId peer) => Precedence == precedence || peer.Precedence == precedence;
 
     /// <summary>A new process may skip the runs that are finished, but only a checkpoint proves which one it has reached.</summary>
-    private bool Resumes(in RunId peer) => Number == 1 && Precedence == IdPrecedence.Restored && Value == peer.Value;
+    private bool Resumes(in RunId peer) => Number == 1 && Precedence == RunPrecedence.Restored && Value == peer.Value;
 }

@@ -75,14 +75,14 @@ internal readonly record struct SenderHeader(RunId Run, PlanTerms Terms, ulong F
         }
 
         // Bytes that are left are the fields of a later version.
-        return !reader.HasFailed && header.Run.Precedence <= IdPrecedence.Ended ? header : default;
+        return !reader.HasFailed && header.Run.Precedence <= RunPrecedence.Ended ? header : default;
     }
 
     public static SenderHeader From(Schema.RunHeader? fields)
     {
         Untrusted.Require(fields is not null);
         byte number = (byte)Untrusted.Number(fields.Number, byte.MaxValue);
-        var run = new RunId(fields.Value, number, (IdPrecedence)Untrusted.Known(fields.Precedence));
+        var run = new RunId(fields.Value, number, (RunPrecedence)Untrusted.Known(fields.Precedence));
         var method = (AnnouncedMethod)Untrusted.Number(fields.Vote, byte.MaxValue);
         return new SenderHeader(run, PlanTerms.From(fields.Terms), fields.Fingerprint, method, fields.Step);
     }
@@ -148,7 +148,7 @@ internal readonly record struct SenderHeader(RunId Run, PlanTerms Terms, ulong F
             return new(FailureKind.NotReady, $"{peer} is still training an earlier model in its program");
         }
 
-        if (theirs.Run.Precedence == IdPrecedence.Ended || Run.Precedence == IdPrecedence.Ended)
+        if (theirs.Run.Precedence == RunPrecedence.Ended || Run.Precedence == RunPrecedence.Ended)
             return new(FailureKind.NotReady, $"{peer} and this worker belong to different runs, one of which has ended");
         if (Terms.ConflictWith(theirs.Terms))
             return new(FailureKind.OtherRun, $"{peer} {Terms.DifferenceOf(theirs.Terms)}. Use the same settings in every worker");

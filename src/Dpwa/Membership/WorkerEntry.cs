@@ -4,7 +4,7 @@ using Dpwa.Peers;
 namespace Dpwa.Membership;
 
 /// <summary>The stages of a worker in a run; see <see cref="EndRules"/>. The values are part of the protocol.</summary>
-internal enum MergeStage : byte
+internal enum RunStage : byte
 {
     Training,
 
@@ -45,7 +45,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// </summary>
     public long Heartbeat { get; init; }
 
-    public MergeStage Stage { get; init; }
+    public RunStage Stage { get; init; }
 
     /// <summary>The final model that the worker has computed or taken over as the saver, or null.</summary>
     public FinalModel? Announced { get; init; }
@@ -106,7 +106,7 @@ internal sealed record WorkerEntry(string Name, int Rank)
     public bool HasStepped => Steps > 0;
 
     /// <summary>Whether the worker is alive, has taken a step, and has not finished.</summary>
-    public bool IsTraining => Status == MemberStatus.Alive && HasStepped && Stage == MergeStage.Training;
+    public bool IsTraining => Status == MemberStatus.Alive && HasStepped && Stage == RunStage.Training;
 
     /// <summary>Whether the worker had joined the run, and has then stopped responding without a goodbye.</summary>
     public bool HasFailed => Status is MemberStatus.Suspect or MemberStatus.Unreachable or MemberStatus.Exited or MemberStatus.Lost;

@@ -213,7 +213,7 @@ internal sealed class Download(
 
     /// <summary>Returns the other peers that are training and may be reachable, in random order.</summary>
     private IEnumerable<PeerRecord> PossibleHelpers() => heartbeats.View.Live
-        .Where(other => other.HasStepped && other.Stage == MergeStage.Training && other.Id != peer.Id)
+        .Where(other => other.HasStepped && other.Stage == RunStage.Training && other.Id != peer.Id)
         .Select(other => context.Peers.Record(other.Id)).OfType<PeerRecord>()
         .Where(other => !other.IsUnreachable || transport.IsConnected(other.Id))
         .OrderBy(_ => context.Peers.NextRandom());

@@ -39,7 +39,7 @@ internal sealed class EndWatch(
         get
         {
             MembershipSnapshot members = heartbeats.View;
-            if (members.Self is not { Accepted: 0, Stage: not MergeStage.Left })
+            if (members.Self is not { Accepted: 0, Stage: not RunStage.Left })
                 return false;
             return members.Stop is not null || HasCompleteModel(members) || EndedBy is not null;
         }
@@ -77,9 +77,9 @@ internal sealed class EndWatch(
         _hasBegun = true;
         _markers.DeleteSuspension();
         RunId id = heartbeats.Id;
-        string? saver = _markers.Take(context.Name, id.Precedence == IdPrecedence.Returning ? null : id.Value, id.Number);
+        string? saver = _markers.Take(context.Name, id.Precedence == RunPrecedence.Returning ? null : id.Value, id.Number);
         bool hasPeers = context.Peers.Count > 0 || context.Options.Discovery is not null;
-        bool isResuming = id.Precedence is IdPrecedence.Returning or IdPrecedence.Restored;
+        bool isResuming = id.Precedence is RunPrecedence.Returning or RunPrecedence.Restored;
         if (!hasPeers || !isResuming || context.Peers.HasMetAny)
             return;
         if (saver is null && EndedBy is null)

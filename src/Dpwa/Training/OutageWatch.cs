@@ -32,7 +32,7 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
         foreach (WorkerEntry peer in members.Gone)
         {
             bool isGone = peer.Status is MemberStatus.Exited or MemberStatus.Lost;
-            if (isGone && peer.HasStepped && peer.Stage == MergeStage.Training)
+            if (isGone && peer.HasStepped && peer.Stage == RunStage.Training)
                 context.Log.Once("gone", $"{peer.Name} {peer.Incarnation}")?.PeerIsGone(peer.Name);
             if (peer.Status != MemberStatus.Suspect)
                 continue;

@@ -124,7 +124,7 @@ internal sealed class ProgressTracker(
             heartbeats.Publish(entry => entry with { DiscardedSamples = discarded });
 
         // Also use the count that a peer reports, so that the loop ends even if no exchange with it succeeds.
-        double coverage = members.Live.Where(peer => peer.Stage == MergeStage.Training)
+        double coverage = members.Live.Where(peer => peer.Stage == RunStage.Training)
             .Select(peer => Math.Max(ProgressInLedger(peer.Rank), ReportedProgress(peer)))
             .Append(own)
             .Min();

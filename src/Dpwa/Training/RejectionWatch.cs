@@ -98,7 +98,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
         }
 
         // A peer whose run has ended may be left over from an earlier experiment.
-        if (theirs.Run.Precedence == IdPrecedence.Ended && own.Precedence != IdPrecedence.Returning)
+        if (theirs.Run.Precedence == RunPrecedence.Ended && own.Precedence != RunPrecedence.Returning)
             return;
 
         // Without a plan, only a peer's experiment can reject this worker. A large simulation must not store a million headers.
@@ -275,11 +275,11 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
     /// <summary>In a program that trains several times, returns true if the peer has gone on without this worker.</summary>
     private bool IsTooLate(RunId own, PeerRecord peer, RunId theirs)
     {
-        if (!own.Precedes(theirs) || own.Precedence == IdPrecedence.Ended)
+        if (!own.Precedes(theirs) || own.Precedence == RunPrecedence.Ended)
             return false;
 
         // A worker that starts afresh has nothing to do with a program that has ended.
-        if (own.Precedence == IdPrecedence.Drawn && theirs.Precedence == IdPrecedence.Ended)
+        if (own.Precedence == RunPrecedence.Drawn && theirs.Precedence == RunPrecedence.Ended)
             return false;
 
         // A peer that took part in this worker's run has only finished it first.

@@ -55,8 +55,11 @@ public sealed class PrometheusTests
         Assert.True(promtool.ExitCode == 0, "promtool finds something wrong with the metrics");
     }
 
-    private static ClusterView View(Workers workers) =>
-        Views.At(0, [.. workers.Connections.Select((worker, i) => ClusterMetricsTests.Running(worker.Worker.View.Status with { Sketch = [i, 1] }))]);
+    private static ClusterView View(Workers workers)
+    {
+        IEnumerable<WorkerStatus> statuses = workers.Connections.Select(connection => connection.Worker.View.Status);
+        return Views.At(0, [.. statuses.Select((status, i) => ClusterMetricsTests.Running(status with { Sketch = [i, 1] }))]);
+    }
 
     /// <summary>Returns the number of series that a query finds; −1 while the server is not ready.</summary>
     private static async Task<int> Count(HttpClient http, string query, CancellationToken ct)

@@ -56,7 +56,7 @@ public class EndRulesTests
             foreach (EndEvent happened in Enum.GetValues<EndEvent>())
             {
                 int takers = workers.Where((stage, self) =>
-                    stage is not ("Saver" or "Saver dead") && EndRules.Next(RecordOf(self, workers), happened) == MergeStage.Saver).Count();
+                    stage is not ("Saver" or "Saver dead") && EndRules.Next(RecordOf(self, workers), happened) == RunStage.Saver).Count();
                 Assert.InRange(takers, 0, workers.Contains("Saver") ? 0 : 1);
             }
         }
@@ -67,7 +67,7 @@ public class EndRulesTests
         string[][] words = [.. workers.Select(worker => worker.Split(' '))];
         WorkerEntry[] all = [.. words.Select((facts, rank) => new WorkerEntry($"w{rank + 1}", rank)
         {
-            Stage = Enum.Parse<MergeStage>(facts[0]),
+            Stage = Enum.Parse<RunStage>(facts[0]),
             Announced = facts.Contains("announced") ? Final : null,
         })];
         SavedResult? saved = With("saved") is [var saver] ? new(Final.Id, saver.Name, "", [1]) : null;

@@ -137,7 +137,7 @@ public class HeartbeatTests
         entry = entry with { Processors = new(uint.MaxValue, uint.MaxValue, uint.MaxValue, Processors.MaxCpus, 100) };
 
         // A field with its default value takes no room, so none may have that.
-        entry = entry with { Incarnation = 1, Stage = MergeStage.Left, KnownSaves = SavedResult.MaxSaves };
+        entry = entry with { Incarnation = 1, Stage = RunStage.Left, KnownSaves = SavedResult.MaxSaves };
         entry = entry with { HasStoppedWaiting = true, IsStalled = true, HoldsModel = true };
         (string text, uint[] saves) = (new('語', 5000), new uint[SavedResult.MaxSaves]);
         byte[] record = MembershipFormat.Encode(

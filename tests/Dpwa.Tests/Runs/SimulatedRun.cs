@@ -32,7 +32,7 @@ internal sealed class SimulatedRun : IDisposable
     private readonly List<NetworkPartition> _partitions = [];
     private readonly Dictionary<int, (float[], CheckpointState)> _checkpoints = [];
     private readonly (int Batch, double Slowdown, int OwnSamples)[] _machines;
-    private readonly List<(MergeStage, bool HoldsModel)> _fatalStages;
+    private readonly List<(RunStage, bool HoldsModel)> _fatalStages;
     private readonly Dictionary<SimulatedWorker, int> _copies = [];
     private readonly DpwaOptions _options;
     private readonly NetworkShape _shape;
@@ -53,7 +53,7 @@ internal sealed class SimulatedRun : IDisposable
             _machines[_random.Next(_worldSize)].Slowdown = 100;
         (_shape, _hub) = (Choose(scenario.Shapes), _random.Next(_worldSize));
         _fatalStages = !Scenario.KillsAtStages ? []
-            : [.. _random.GetItems([(MergeStage.Finished, false), (MergeStage.Saver, false), (MergeStage.Saver, true)], 2)];
+            : [.. _random.GetItems([(RunStage.Finished, false), (RunStage.Saver, false), (RunStage.Saver, true)], 2)];
 
         // A plan in steps is twice as long if the worker with the largest batches founds it.
         int padded = (int)(scenario.TransferSteps * StepTime.TotalSeconds * SlowBytesPerSecond / sizeof(float));
@@ -216,7 +216,7 @@ internal sealed class SimulatedRun : IDisposable
     /// <summary>Called whenever the record of a worker has changed.</summary>
     public void Reached(SimulatedWorker worker, WorkerEntry entry)
     {
-        (MergeStage, bool) stage = (entry.Stage, entry.HoldsModel);
+        (RunStage, bool) stage = (entry.Stage, entry.HoldsModel);
         if (!worker.IsRunning || Running.Any(other => other.Rank < worker.Rank) || !_fatalStages.Remove(stage))
             return;
 
@@ -318,7 +318,7 @@ internal sealed class SimulatedRun : IDisposable
     {
         // The main process is the most interesting victim.
         SimulatedWorker[] running = [.. Running];
-        SimulatedWorker[] leaders = [.. running.Where(worker => Inside.RecordOf(worker.Dpwa).View.Self.Stage == MergeStage.Saver)];
+        SimulatedWorker[] leaders = [.. running.Where(worker => Inside.RecordOf(worker.Dpwa).View.Self.Stage == RunStage.Saver)];
         if (running.Length == 0)
             return;
         SimulatedWorker victim = Choose(leaders.Length > 0 ? leaders : running);

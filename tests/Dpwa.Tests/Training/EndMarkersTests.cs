@@ -15,7 +15,7 @@ public class EndMarkersTests
     {
         using var folder = new TemporaryFolder();
         var markers = new EndMarkers(new StateStore(folder.Location));
-        markers.Write(["w2"], new RunId(Value: 7, Number: 2, IdPrecedence.Ended), "w1");
+        markers.Write(["w2"], new RunId(Value: 7, Number: 2, RunPrecedence.Ended), "w1");
 
         Assert.Equal(saver, markers.Take("w2", run: null, number));
     }

@@ -31,7 +31,7 @@ internal sealed class RecordTarget : FuzzTarget
     {
         if (MembershipFormat.TryDecode(input) is not { } theirs)
             return false;
-        var record = new MembershipTable(new("w2", 1) { Incarnation = 2, Stage = MergeStage.Finished });
+        var record = new MembershipTable(new("w2", 1) { Incarnation = 2, Stage = RunStage.Finished });
         record.Merge(theirs);
         record.Tick();
         EndRules.Next(

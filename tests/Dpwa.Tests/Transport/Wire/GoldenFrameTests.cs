@@ -55,8 +55,8 @@ public class GoldenFrameTests
     {
         Assert.Equal(Enumerable.Range(1, 44), Enum.GetValues<MessageType>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4, 5], Enum.GetValues<FrameKind>().Select(v => (int)v));
-        Assert.Equal(Enumerable.Range(0, 6), Enum.GetValues<MergeStage>().Select(v => (int)v));
-        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<IdPrecedence>().Select(v => (int)v));
+        Assert.Equal(Enumerable.Range(0, 6), Enum.GetValues<RunStage>().Select(v => (int)v));
+        Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<RunPrecedence>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3, 4], Enum.GetValues<DataKind>().Select(v => (int)v));
         Assert.Equal([0, 1, 2, 3], Enum.GetValues<EntryPhase>().Select(v => (int)v));
         Assert.Equal([0, 1, 2], Enum.GetValues<FailureCause>().Select(v => (int)v));

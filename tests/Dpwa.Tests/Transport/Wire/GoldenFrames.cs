@@ -53,7 +53,7 @@ internal static class GoldenFrames
         ContainedSteps = 5,
         InitialWeights = new(0x21222325, 0x21222325),
         Fingerprint = Layout.Fingerprint,
-        Run = new(0x51525355, Number: 1, IdPrecedence.Shared),
+        Run = new(0x51525355, Number: 1, RunPrecedence.Shared),
     };
 
     private static readonly WireMessage Answering = Asking with
@@ -238,7 +238,7 @@ internal static class GoldenFrames
         return name switch
         {
             "goodbye" => new(
-                [(w1 with { Stage = MergeStage.Left, Accepted = Final.Nonce, Announced = final }, 0)],
+                [(w1 with { Stage = RunStage.Left, Accepted = Final.Nonce, Announced = final }, 0)],
                 new("w2", "converged"),
                 new(Final, "w1", "/runs/model.dat", [0x71727374])),
             _ => new([(w1, 0), (w2, 1)], null, null),

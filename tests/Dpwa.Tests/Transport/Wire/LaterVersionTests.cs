@@ -60,7 +60,7 @@ public class LaterVersionTests
     [Fact]
     public void A_run_header_with_more_fields_is_accepted()
     {
-        var run = new RunId(7, 1, IdPrecedence.Shared);
+        var run = new RunId(7, 1, RunPrecedence.Shared);
         var header = new SenderHeader(run, Terms: default, Fingerprint: 9, AnnouncedMethod.Sparse, Step: 3) { Experiment = 5, Rank = 2 };
         byte[] bytes = new byte[byte.MaxValue];
         var writer = new WireWriter(bytes);
