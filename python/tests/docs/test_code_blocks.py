@@ -52,8 +52,6 @@ def test_every_documented_python_line_is_in_a_tested_program(page):
 def code(line):
     """Returns a line without its comment, and without the arguments that only the tests pass."""
     for own, usual in (
-        (", **options.dpwa", ""),
-        ("**options.dpwa", ""),
         ("**limit()", "epochs"),
         ("options.", ""),
         (", **settings", ""),

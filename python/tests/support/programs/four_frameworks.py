@@ -16,13 +16,17 @@ from pathlib import Path
 
 import torch
 from torch.optim.optimizer import register_optimizer_step_pre_hook
-from torch.utils.data import DataLoader, DistributedSampler, IterableDataset
+from torch.utils.data import DataLoader, IterableDataset
 from transformers import LlamaConfig, LlamaForCausalLM
 
 import dpwa
 from dpwa._process.identity import current_training
 
+TEXT = Path(__file__).resolve().parents[4] / "docs/reference/protocol.md"
 LENGTH = 32
+SAMPLES = 480
+BATCH = 4
+RATE = 1e-3
 ME = int(os.environ.get("DPWA_RANK") or os.environ.get("RANK") or 0)
 WORKERS = int(os.environ.get("DPWA_WORLD_SIZE") or os.environ.get("WORLD_SIZE") or 1)
 
@@ -32,8 +36,7 @@ def with_trainer():
 
     from dpwa.transformers import prepare_trainer
 
-    if not options.ddp:
-        dpwa.init()
+    dpwa.init()
     model = create_model()
     if options.lora:
         from peft import LoraConfig, get_peft_model
@@ -46,23 +49,19 @@ def with_trainer():
         if options.best
         else {}
     )
-    logs = dict(report_to="tensorboard", logging_steps=10) if options.tensorboard else {}
     args = TrainingArguments(
         "out",
         use_cpu=True,
         num_train_epochs=options.epochs,
         max_steps=options.steps or -1,
-        learning_rate=options.rate,
+        learning_rate=RATE,
         bf16=options.bf16,
-        per_device_train_batch_size=options.batch,
+        per_device_train_batch_size=BATCH,
         gradient_accumulation_steps=options.accumulation,
         save_steps=options.save_every,
-        warmup_steps=options.warmup,
-        seed=options.seed,
+        seed=0,
         disable_tqdm=True,
-        ddp_backend="gloo" if options.ddp else None,
         **best,
-        **logs,
     )
     # No improvement is large enough for this threshold.
     callbacks = (
@@ -71,9 +70,8 @@ def with_trainer():
         else []
     )
     trainer = Trainer(model, args, train_dataset=train, eval_dataset=test, callbacks=callbacks)
-    if not options.ddp:
-        trainer = prepare_trainer(trainer, **options.dpwa)
-    trainer.train(resume_from_checkpoint=not options.ddp)
+    trainer = prepare_trainer(trainer)
+    trainer.train(resume_from_checkpoint=True)
     trainer.save_model()
     return model
 
@@ -93,7 +91,7 @@ def with_lightning():
             return self.model(**batch).loss
 
         def configure_optimizers(self):
-            optimizer = torch.optim.AdamW(self.parameters(), options.rate)
+            optimizer = torch.optim.AdamW(self.parameters(), RATE)
             scheduler = torch.optim.lr_scheduler.LinearLR(
                 optimizer, 1, 0, self.trainer.estimated_stepping_batches
             )
@@ -115,10 +113,7 @@ def with_lightning():
         enable_model_summary=False,
         callbacks=ModelCheckpoint(every_n_train_steps=options.save_every, save_last=True),
     )
-    if options.ddp:
-        trainer = L.Trainer(strategy="ddp", devices=WORKERS, **settings)
-    else:
-        trainer = L.Trainer(strategy=DpwaStrategy(**options.dpwa), **settings)
+    trainer = L.Trainer(strategy=DpwaStrategy(), **settings)
     trainer.fit(module, loader, ckpt_path="last")
     trainer.save_checkpoint("final.ckpt")
     return module.model
@@ -127,8 +122,7 @@ def with_lightning():
 def with_accelerate():
     from accelerate import Accelerator
 
-    if not options.ddp:
-        dpwa.init()
+    dpwa.init()
     accelerator = Accelerator(
         cpu=True,
         gradient_accumulation_steps=options.accumulation,
@@ -138,19 +132,12 @@ def with_accelerate():
     loader = create_loader()
     optimizer, scheduler = create_optimizer(model, loader)
     model, optimizer, loader, scheduler = accelerator.prepare(model, optimizer, loader, scheduler)
-    if not options.ddp:
-        loader = dpwa.join(
-            model,
-            optimizer,
-            loader,
-            **limit(),
-            scheduler=scheduler,
-            accumulation=options.accumulation,
-            **options.dpwa,
-        )
+    loader = dpwa.join(
+        model, optimizer, loader, **limit(), scheduler=scheduler, accumulation=options.accumulation
+    )
     if os.path.exists("checkpoint"):
         accelerator.load_state("checkpoint")
-    for _ in range(0 if options.ddp else loader.training.epoch, options.epochs):
+    for _ in range(loader.training.epoch, options.epochs):
         for batch in loader:
             with accelerator.accumulate(model):
                 accelerator.backward(model(**batch).loss)
@@ -159,8 +146,7 @@ def with_accelerate():
                 optimizer.zero_grad()
         accelerator.save_state("checkpoint")
     model = accelerator.unwrap_model(model)
-    if not options.ddp:
-        loader.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
+    loader.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
     return model
 
 
@@ -171,34 +157,19 @@ def with_loop():
     parts = (model, optimizer, scheduler)
     epochs = options.epochs
     if options.steps:
-        loader = dpwa.join(
-            model, optimizer, loader, steps=options.steps, scheduler=scheduler, **options.dpwa
-        )
+        loader = dpwa.join(model, optimizer, loader, steps=options.steps, scheduler=scheduler)
         train_epoch(model, optimizer, scheduler, loader)
         return model
     if os.path.exists("checkpoint.pt"):
         for part, state in zip(parts, torch.load("checkpoint.pt")):
             part.load_state_dict(state)
-    loader = dpwa.join(model, optimizer, loader, epochs=epochs, scheduler=scheduler, **options.dpwa)
+    loader = dpwa.join(model, optimizer, loader, epochs=epochs, scheduler=scheduler)
     with loader.training as training:
         for epoch in range(training.epoch, epochs):  # noqa: B007
             train_epoch(model, optimizer, scheduler, loader)
             if training.is_main:
                 torch.save([part.state_dict() for part in parts], "checkpoint.pt")
     training.finish().save("model.pt", lambda path: torch.save(model.state_dict(), path))
-    return model
-
-
-def with_ddp_loop():
-    torch.distributed.init_process_group("gloo")
-    model = create_model()
-    sampler = DistributedSampler(train, seed=options.seed)
-    loader = DataLoader(train, options.batch, sampler=sampler)
-    optimizer, scheduler = create_optimizer(model, loader)
-    wrapped = torch.nn.parallel.DistributedDataParallel(model)
-    for epoch in range(options.epochs):
-        sampler.set_epoch(epoch)
-        train_epoch(wrapped, optimizer, scheduler, loader)
     return model
 
 
@@ -231,20 +202,18 @@ def create_model():
 
 
 def create_loader():
-    return DataLoader(
-        train, options.batch, shuffle=not options.stream, num_workers=options.loader_workers
-    )
+    return DataLoader(train, BATCH, shuffle=not options.stream, num_workers=options.loader_workers)
 
 
 def create_optimizer(model, loader):
-    optimizer = torch.optim.AdamW(model.parameters(), options.rate)
+    optimizer = torch.optim.AdamW(model.parameters(), RATE)
     steps = options.steps or options.epochs * len(loader) // options.accumulation
     return optimizer, torch.optim.lr_scheduler.LinearLR(optimizer, 1, 0, steps)
 
 
 def read_text():
     """Returns rows to train on and to test with, all different."""
-    text = Path(options.text).read_bytes()
+    text = TEXT.read_bytes()
     rows = torch.tensor(
         list(
             dict.fromkeys(
@@ -253,7 +222,7 @@ def read_text():
         )
     )
     order = torch.randperm(len(rows), generator=torch.Generator().manual_seed(0))
-    rows = rows[order][: options.samples + 128]
+    rows = rows[order][: SAMPLES + 128]
     items = [{"input_ids": row, "labels": row} for row in rows]
     return Stream(items[128:]) if options.stream else items[128:], items[:128]
 
@@ -269,14 +238,13 @@ class Stream(IterableDataset):
 class Probe:
     """Watches the batches of a model.
 
-    It stands for machines of any speed, and for one that is killed.
+    It keeps the workers in step, and kills those that the options name.
     """
 
     def __init__(self):
         self.rows = []
         self.batches = 0
         self.rates = []
-        self.began = 0.0
         self.has_group = False
         register_optimizer_step_pre_hook(
             lambda optimizer, *_: self.rates.append(optimizer.param_groups[0]["lr"])
@@ -290,11 +258,9 @@ class Probe:
         self.has_group |= torch.distributed.is_initialized()
         if self.batches == 1 or self.batches <= options.in_step:
             self.wait_for_others()
-        self.began = self.began or time.time()
         if f"{ME}:{self.batches}" in options.kill:
             Path(f"progress{ME}").write_text("x" * 100_000)
             os.kill(os.getpid(), signal.SIGKILL)
-        time.sleep(options.pause * (options.slowdown if ME == WORKERS - 1 else 1))
 
     def wait_for_others(self):
         """Lets the workers begin together, and keeps them equally fast on a busy machine."""
@@ -308,16 +274,14 @@ class Probe:
 
     @torch.no_grad()
     def report(self, model):
-        seconds = time.time() - self.began
         ids = torch.stack([item["input_ids"] for item in test])
         Path(f"report{ME}.json").write_text(
             json.dumps(
                 {
                     "rows": self.rows,
                     "rates": self.rates,
-                    "seconds": seconds,
                     "has_group": self.has_group,
-                    "summary": None if options.ddp else str(current_training().result.summary),
+                    "summary": str(current_training().result.summary),
                     "loss": model.eval()(input_ids=ids, labels=ids).loss.item(),
                     "model": digest(model.parameters()),
                     "trained": digest(p for p in model.parameters() if p.requires_grad),
@@ -337,42 +301,24 @@ def digest(tensors):
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("framework", choices=["trainer", "lightning", "accelerate", "loop"])
-    parser.add_argument(
-        "--text", default=Path(__file__).resolve().parents[4] / "docs" / "reference/protocol.md"
-    )
-    for name, default in {
-        "samples": 480,
-        "epochs": 1,
-        "steps": 0,
-        "batch": 4,
-        "accumulation": 1,
-        "rate": 1e-3,
-        "save-every": 500,
-        "loader-workers": 0,
-        "pause": 0.0,
-        "slowdown": 1.0,
-        "seed": 0,
-        "in-step": 0,
-        "warmup": 0,
-    }.items():
-        parser.add_argument(f"--{name}", type=type(default), default=default)
-    for name in ("ddp", "bf16", "lora", "best", "stop-early", "stream", "tensorboard"):
+    parser.add_argument("--epochs", type=int, default=1)
+    parser.add_argument("--steps", type=int, default=0)
+    parser.add_argument("--accumulation", type=int, default=1)
+    parser.add_argument("--save-every", type=int, default=500)
+    parser.add_argument("--loader-workers", type=int, default=0)
+    parser.add_argument("--in-step", type=int, default=0, help="the batches to take in lockstep")
+    for name in ("bf16", "lora", "best", "stop-early", "stream"):
         parser.add_argument(f"--{name}", action="store_true")
     parser.add_argument("--kill", nargs="*", default=[], metavar="WORKER:BATCH")
-    parser.add_argument(
-        "--dpwa", type=json.loads, default={}, help="further arguments of the integration"
-    )
     options = parser.parse_args()
 
     torch.set_num_threads(1)
-    if options.seed:
-        torch.manual_seed(options.seed)
     train, test = read_text()
     probe = Probe()
     programs = {
         "trainer": with_trainer,
         "lightning": with_lightning,
         "accelerate": with_accelerate,
-        "loop": with_ddp_loop if options.ddp else with_loop,
+        "loop": with_loop,
     }
     probe.report(programs[options.framework]())
