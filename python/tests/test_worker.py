@@ -1,6 +1,5 @@
 """The loop of a worker without a framework: its batches, its end, and the saving of its model."""
 
-import operator
 import pickle
 import threading
 from pathlib import Path
@@ -19,24 +18,38 @@ def numpy_worker(name, config):
     return DpwaNumpyAdapter(numpy.ones(4, numpy.float32), name, config)
 
 
+def step_through(worker, loop):
+    """Takes a step for each item of a loop, and returns the items."""
+    items = []
+    for item in loop:
+        worker.step()
+        items.append(item)
+    return items
+
+
 def test_one_worker_reads_each_sample_once_in_an_epoch_and_needs_no_loss():
     with numpy_worker("w1", cluster(1, DEFAULT)) as worker:
-        batches = [(batch, worker.step())[0] for batch in worker.batches(10, 4, epochs=2)]
+        batches = step_through(worker, worker.batches(10, 4, epochs=2))
         assert list(map(len, batches)) == [4, 4, 2] * 2
         assert sorted(sum(batches[3:], [])) == list(range(10))
         assert (worker.progress, worker.status()["samples"]) == (1, 20)
-        assert [(step, worker.step())[0] for step in worker.steps(2)] == [0, 1]
+        assert step_through(worker, worker.steps(2)) == [0, 1]
         assert (worker.status()["clock"], worker.status().get("loss")) == (8, None)
+
+
+def test_batches_need_a_number_of_epochs_or_steps():
+    with numpy_worker("w1", cluster(1, DEFAULT)) as worker:
         with pytest.raises(ValueError, match="exactly one of epochs and steps"):
             next(worker.batches(10, 4))
 
 
-def test_one_worker_ends_the_training_for_all_and_the_first_saves():
+@pytest.fixture
+def stopped_results():
+    """The results of the final merge of two workers, after w2 has stopped their run."""
     config = cluster(2, DEFAULT)
 
     def finish(worker, loop):
-        for _ in loop:
-            worker.step()
+        step_through(worker, loop)
         return worker.final_merge()
 
     with numpy_worker("w1", config) as first, numpy_worker("w2", config) as second:
@@ -49,15 +62,24 @@ def test_one_worker_ends_the_training_for_all_and_the_first_saves():
         assert not second.is_ending
         second.stop("it is good enough")
         until(lambda: first.is_ending and second.is_ending)
-        results = together(lambda: finish(first, loops[0]), lambda: finish(second, loops[1]))
-    assert results == [(1, []), (1, [])]
-    assert [result.summary.saved_by for result in results] == ["w1", "w1"]
-    assert operator.attrgetter("outcome", "stopped_by", "stop_reason")(results[0].summary) == (
-        "stopped",
-        "w2",
-        "it is good enough",
-    )
-    assert pickle.loads(pickle.dumps(results[0])).summary == results[0].summary
+        return together(lambda: finish(first, loops[0]), lambda: finish(second, loops[1]))
+
+
+def test_one_worker_ends_the_training_for_all_and_the_first_saves(stopped_results):
+    assert stopped_results == [(1, []), (1, [])]
+    assert [result.summary.saved_by for result in stopped_results] == ["w1", "w1"]
+
+
+def test_the_summary_tells_who_has_stopped_the_run_and_why(stopped_results):
+    summary = stopped_results[0].summary
+    assert summary.outcome == "stopped"
+    assert summary.stopped_by == "w2"
+    assert summary.stop_reason == "it is good enough"
+
+
+def test_a_pickled_result_keeps_its_summary(stopped_results):
+    result, _ = stopped_results
+    assert pickle.loads(pickle.dumps(result)).summary == result.summary
 
 
 @pytest.fixture

@@ -196,26 +196,32 @@ def test_a_copy_of_the_weights_in_the_state_gets_one_warning():
     assert re.search("^OptimizerKeepsWeights: .*'anchor' of SGD.*undoes the averaging", line)
 
 
-def test_an_optimizer_with_master_weights_gets_one_warning():
+@pytest.mark.parametrize(
+    ("tensors_for", "names"),
+    [
+        pytest.param(lambda _: [torch.zeros(2, 3), torch.zeros(2)], "weight, bias", id="copies"),
+        pytest.param(lambda _: [torch.zeros(8)], "weight, bias", id="flat copy"),
+        pytest.param(lambda net: [net.weight, torch.zeros(2)], "bias", id="one copy"),
+    ],
+)
+def test_an_optimizer_with_master_weights_gets_one_warning(tensors_for, names):
     net = nn.Linear(3, 2)
-    for tensors, names in (
-        ([torch.zeros(2, 3), torch.zeros(2)], "weight, bias"),
-        ([torch.zeros(8)], "weight, bias"),
-        ([net.weight, torch.zeros(2)], "bias"),
-    ):
-        (line,) = warnings_of(net, torch.optim.Adam(tensors))
-        assert re.search("^OptimizerTrainsCopies: ", line)
-        assert ", ".join(re.findall(r"\b(?:weight|bias)\b", line)) == names
+    (line,) = warnings_of(net, torch.optim.Adam(tensors_for(net)))
+    assert re.search("^OptimizerTrainsCopies: ", line)
+    assert ", ".join(re.findall(r"\b(?:weight|bias)\b", line)) == names
 
 
-def test_other_tensors_and_views_are_not_mistaken_for_master_weights():
+@pytest.mark.parametrize(
+    "tensors_for",
+    [
+        pytest.param(lambda net: [*net.parameters(), torch.zeros(2)], id="extra tensor"),
+        pytest.param(lambda net: [net.weight], id="subset"),
+        pytest.param(lambda net: [one.detach().float() for one in net.parameters()], id="views"),
+    ],
+)
+def test_other_tensors_and_views_are_not_mistaken_for_master_weights(tensors_for):
     net = nn.Linear(3, 2)
-    for tensors in (
-        [*net.parameters(), torch.zeros(2)],
-        [net.weight],
-        [p.detach().float() for p in net.parameters()],
-    ):
-        assert warnings_of(net, torch.optim.Adam(tensors)) == []
+    assert warnings_of(net, torch.optim.Adam(tensors_for(net))) == []
 
 
 def test_of_several_optimizers_only_the_one_with_a_nan_is_reset():

@@ -27,34 +27,56 @@ def test_a_peer_with_a_different_model_is_rejected():
     assert "weight" in result.reason
 
 
-def test_a_closed_worker_and_wrong_types_raise_errors():
+def test_a_loss_that_is_no_number_raises_an_error():
+    with DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1)) as worker:
+        with pytest.raises(ValueError, match="high"):
+            worker.update_send("high")
+
+
+def test_a_closed_worker_can_be_closed_again_but_not_used():
     worker = DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1))
-    with pytest.raises(ValueError, match="high"):
-        worker.update_send("high")
     worker.close()
     worker.close()
     with pytest.raises(RuntimeError, match="closed"):
         worker.update_send()
-    with pytest.raises(TypeError):
-        DpwaPyTorchAdapter("net", "w1", cluster(1))
-    with pytest.raises(TypeError):
-        DpwaNumpyAdapter([1.0, 2.0], "w1", cluster(1))
 
 
-def test_invalid_configurations_raise_errors(caplog):
-    net = nn.Linear(2, 2)
+@pytest.mark.parametrize(
+    ("adapter", "model"),
+    [
+        pytest.param(DpwaPyTorchAdapter, "net", id="pytorch"),
+        pytest.param(DpwaNumpyAdapter, [1.0, 2.0], id="numpy"),
+    ],
+)
+def test_a_model_of_a_wrong_type_raises_an_error(adapter, model):
+    with pytest.raises(TypeError):
+        adapter(model, "w1", cluster(1))
+
+
+def test_a_misspelled_setting_raises_an_error_with_a_suggestion():
     with pytest.raises(dpwa.ConfigurationError, match="did you mean 'fetch_probability'"):
-        DpwaPyTorchAdapter(net, "w1", cluster(1, "fetch_probabilty: 1\n"))
+        DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", cluster(1, "fetch_probabilty: 1\n"))
+
+
+def test_a_name_that_is_not_in_the_configuration_raises_an_error():
     with pytest.raises(dpwa.ConfigurationError, match="w9"):
-        DpwaPyTorchAdapter(net, "w9", cluster(1))
+        DpwaPyTorchAdapter(nn.Linear(2, 2), "w9", cluster(1))
+
+
+def test_a_missing_configuration_file_raises_an_error():
     with pytest.raises(dpwa.ConfigurationError, match=r"missing.yaml"):
-        DpwaPyTorchAdapter(net, "w1", "missing.yaml")
-    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(OSError, match="is in use"):
-        DpwaPyTorchAdapter(
-            net, "w1", cluster(settings="timeout_ms: 100\n", ports=[taken.getsockname()[1]])
-        )
-    caplog.clear()
-    with caplog.at_level(logging.WARNING, "dpwa"), DpwaPyTorchAdapter(net) as worker:
+        DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", "missing.yaml")
+
+
+def test_a_port_that_is_in_use_raises_an_error():
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        config = cluster(settings="timeout_ms: 100\n", ports=[taken.getsockname()[1]])
+        with pytest.raises(OSError, match="is in use"):
+            DpwaPyTorchAdapter(nn.Linear(2, 2), "w1", config)
+
+
+def test_a_worker_without_a_configuration_warns_that_it_trains_alone(caplog):
+    with caplog.at_level(logging.WARNING, "dpwa"), DpwaPyTorchAdapter(nn.Linear(2, 2)) as worker:
         assert (worker.rank, worker.world_size) == (0, 1)
     assert caplog.records[0].event_name == "TrainsAlone"
 

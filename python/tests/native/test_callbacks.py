@@ -61,7 +61,8 @@ def during_store(worker, action):
 
 
 def assert_averaged(model):
-    assert [round(x, 5) for p in model.parameters() for x in p.flatten().tolist()] == [4] * 6
+    values = [value for tensor in model.parameters() for value in tensor.flatten().tolist()]
+    assert values == pytest.approx([4] * 6, abs=5e-6)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs the C library")
