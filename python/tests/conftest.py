@@ -42,33 +42,37 @@ def method():
 
 @pytest.fixture
 def workspace(tmp_path, exit_stack, method):
-    """Starts workers in ``tmp_path``: ``workspace.team(2).run(function, argument1, argument2)``."""
+    """Starts workers in ``tmp_path``: ``workspace.team(2).run(function)``."""
     return Workspace(tmp_path, exit_stack, method)
 
 
 @pytest.fixture
 def islands(tmp_path, exit_stack, method):
+    """A workspace whose workers are process groups: ``islands.train(Island(2), Island(1))``."""
     return Islands(tmp_path, exit_stack, method)
 
 
 @pytest.fixture
 def outages(tmp_path, exit_stack):
+    """A workspace that can also start a relay, and kill workers in the middle of a run."""
     return Outages(tmp_path, exit_stack)
 
 
 @pytest.fixture
 def hostile_run(tmp_path, exit_stack):
+    """A workspace in which w1 lies to its successor, with files that must stay unharmed."""
     return HostileRun(tmp_path, exit_stack)
 
 
 @pytest.fixture
 def kernels(tmp_path, exit_stack):
+    """A workspace that starts Jupyter kernels, and shuts them down after the test."""
     return Kernels(tmp_path, exit_stack)
 
 
 @pytest.fixture
 def machines(tmp_path, monkeypatch, exit_stack):
-    """The test runs in the folder that has the machines' folders and their logs."""
+    """A workspace that runs Dpwa's commands, with a folder and a log for each machine."""
     monkeypatch.chdir(tmp_path)
     return Machines(tmp_path, exit_stack)
 

@@ -3,6 +3,7 @@
 import os
 import signal
 from pathlib import Path
+from typing import NamedTuple
 from unittest import mock
 
 import pytest
@@ -11,11 +12,11 @@ from torch.utils.data import DataLoader, DistributedSampler
 
 import dpwa
 from tests.support.logs import Warnings
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.training import Net, Settings, train
 from tests.support.waiting import TIMEOUT
 
-pytestmark = [pytest.mark.versions, needs()]
+pytestmark = [pytest.mark.versions, needs_pytorch_2_6]
 
 
 def test_the_shard_of_a_late_worker_is_read(workspace):
@@ -28,12 +29,12 @@ def test_the_shard_of_a_late_worker_is_read(workspace):
 
 
 def test_peeked_or_evaluated_batches_are_trained_on_later(workspace):
-    assert workspace.team(2).run(look_and_train, None, None) == ["completed"] * 2
+    assert workspace.team(2).run(look_and_train) == ["completed"] * 2
     workspace.assert_read()
 
 
 def test_after_the_merge_evaluations_read_all_data_and_epochs_change_nothing(workspace):
-    assert workspace.team(2).run(stop_and_go_on, None, None) == [([(1, 120)] * 4, True)] * 2
+    assert workspace.team(2).run(stop_and_go_on) == [([(1, 120)] * 4, True)] * 2
 
 
 def test_the_epoch_after_a_break_is_a_whole_one(workspace):
@@ -42,38 +43,38 @@ def test_the_epoch_after_a_break_is_a_whole_one(workspace):
 
 
 def test_skipped_batches_cause_one_warning_and_evaluations_none(workspace):
-    assert workspace.team(2).run(evaluate_and_skip, None, None) == [(0, 1)] * 2
+    assert workspace.team(2).run(evaluate_and_skip) == [(0, 1)] * 2
 
 
 def test_a_loop_that_breaks_at_its_own_step_count_is_told_that_its_worker_idles(workspace):
-    assert workspace.team(2).run(count_own_steps, None, None) == [True, False]
+    assert workspace.team(2).run(count_own_steps) == [True, False]
     workspace.assert_read(epochs=1)
 
 
 def test_finishing_an_unlimited_run_causes_no_warning(workspace):
     team = workspace.team(1, world_size=2, settings="timeout_ms: 200\n")
-    assert team.run(finish_unlimited, None) == [False]
+    assert team.run(finish_unlimited) == [False]
 
 
 def test_a_distributed_sampler_is_not_sharded_again(workspace):
-    assert workspace.team(2).run(train_with_sampler, None, None) == ["completed"] * 2
+    assert workspace.team(2).run(train_with_sampler) == ["completed"] * 2
     workspace.assert_read()
     assert set(workspace.samples(1)) != set(workspace.samples(0))
 
 
 def test_a_worker_that_finishes_early_waits_and_a_second_training_is_another_run(workspace):
-    first, second = workspace.team(2).run(train_twice, 3, 10**6)
+    first, second = workspace.team(2).run_each(train_twice, 3, 10**6)
 
     assert second == first
-    assert [result[:2] for result in first] == [("completed", [True, True])] * 2
+    assert [(end.outcome, end.took_part) for end in first] == [("completed", [True, True])] * 2
 
 
 def test_nobody_waits_for_a_saver_that_stays_alive_after_it_has_written_the_file(workspace):
-    assert workspace.team(2).run(save_and_stay, None, None) == ["final", None]
+    assert workspace.team(2).run(save_and_stay) == ["final", None]
 
 
 def test_the_next_worker_saves_if_the_first_is_killed_before_it_has(workspace):
-    assert workspace.team(2).run(die_or_save, None, None) == [None, "final"]
+    assert workspace.team(2).run(die_or_save, may_die=[0]) == [None, "final"]
 
 
 def joined(me, epochs=2, **options):
@@ -93,7 +94,7 @@ def joined(me, epochs=2, **options):
     return dpwa.join(net, optimizer, loader, epochs), step, net
 
 
-def look_and_train(me, _):
+def look_and_train(me):
     loader, step, _ = joined(me)
     next(iter(loader))
     for _ in range(2):
@@ -107,7 +108,7 @@ def look_and_train(me, _):
     return loader.finish().summary.outcome
 
 
-def stop_and_go_on(me, _):
+def stop_and_go_on(me):
     loader, step, net = joined(me, epochs=4)
     step(next(iter(loader)))
     loader.stop()
@@ -123,7 +124,7 @@ def train_with_limits(me, limits):
     return lengths
 
 
-def evaluate_and_skip(me, _):
+def evaluate_and_skip(me):
     loader, step, _ = joined(me, epochs=100)
     with Warnings() as lines:
 
@@ -140,7 +141,7 @@ def evaluate_and_skip(me, _):
     return counts
 
 
-def count_own_steps(me, _):
+def count_own_steps(me):
     """The second worker takes only one step before the first has reached its count."""
     loader, step, _ = joined(me, epochs=1)
     for count, batch in enumerate(loader, 1):
@@ -155,7 +156,7 @@ def count_own_steps(me, _):
     return "own step counter" in str(logger.warning.call_args_list)
 
 
-def finish_unlimited(*_):
+def finish_unlimited(me):
     net = torch.nn.Linear(1, 1)
     optimizer = torch.optim.SGD(net.parameters(), 0.01)
     training = dpwa.Training(net, optimizer, float("inf"))
@@ -166,12 +167,18 @@ def finish_unlimited(*_):
     return logger.warning.called
 
 
-def train_with_sampler(me, _):
+def train_with_sampler(me):
     loader, step, _ = joined(me, sampler=lambda data: DistributedSampler(data, 2, me.rank))
     for _ in range(2):
         for batch in loader:
             step(batch)
     return loader.finish().summary.outcome
+
+
+class End(NamedTuple):
+    outcome: str
+    took_part: list  #: by rank
+    weights: list
 
 
 def train_twice(me, limit):
@@ -183,7 +190,7 @@ def train_twice(me, limit):
         summary = loader.finish().summary
         # The one that waits may fall far behind.
         took_part = [worker.contribution in ("merged", "stale") for worker in summary.workers]
-        results.append((summary.outcome, took_part, net.layer.weight.tolist()))
+        results.append(End(summary.outcome, took_part, net.layer.weight.tolist()))
     return results
 
 
@@ -194,16 +201,16 @@ def finished(me):
     return loader.finish()
 
 
-def save_and_stay(me, _):
+def save_and_stay(me):
     path = finished(me).save("final", lambda path: Path(path).write_text("model"))
     me.barrier.wait(TIMEOUT)
     return path
 
 
-def die_or_save(me, _):
-    return finished(me).save(
-        "final",
-        lambda path: (
-            os.kill(os.getpid(), signal.SIGKILL) if me.rank == 0 else Path(path).write_text("model")
-        ),
-    )
+def die_or_save(me):
+    def write(path):
+        if me.rank == 0:
+            os.kill(os.getpid(), signal.SIGKILL)
+        Path(path).write_text("model")
+
+    return finished(me).save("final", write)

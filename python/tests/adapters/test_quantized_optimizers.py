@@ -14,7 +14,7 @@ from dpwa._native import abi
 from dpwa._schedules.factor import StepRates
 from tests.support.adapters import alone, train
 from tests.support.logs import Warnings
-from tests.support.skips import needs, needs_bitsandbytes
+from tests.support.skips import needs_bitsandbytes, needs_pytorch_2_6
 
 pytestmark = pytest.mark.qlora
 
@@ -88,7 +88,7 @@ class TorchaoAdam(torch.optim.Optimizer):
                 weight -= 0.001 * weight.grad
 
 
-@needs()
+@needs_pytorch_2_6
 class TestTorchao:
     def test_a_nan_resets_the_moments_but_not_their_table(self):
         net = create_net()

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from tests.support.programs import unchanged
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 from tests.support.workspace import weights_in
 
 pytestmark = pytest.mark.versions
@@ -96,7 +96,7 @@ def test_a_program_that_steps_without_joining_is_told_its_lines_before_the_first
     assert not re.search("STEPPED|Traceback", run.stdout)
 
 
-@needs()
+@needs_pytorch_2_6
 def test_a_program_that_updates_its_weights_by_hand_is_stopped_within_its_first_steps(workspace):
     assert_stopped_early(
         workspace, "torch.nn.Parameter", "loss.backward(); w.data -= 0.01 * w.grad"
@@ -104,14 +104,14 @@ def test_a_program_that_updates_its_weights_by_hand_is_stopped_within_its_first_
 
 
 @pytest.mark.slow
-@needs()
+@needs_pytorch_2_6
 def test_a_program_that_trains_plain_tensors_with_autograd_grad_is_stopped(workspace):
     update = "w.data -= 0.01 * torch.autograd.grad(loss, w)[0]"
     assert_stopped_early(workspace, "torch.Tensor.requires_grad_", update)
 
 
 @pytest.mark.slow
-@needs()
+@needs_pytorch_2_6
 def test_a_program_that_only_computes_gradients_is_not_stopped(workspace):
     program = """if True:
         import torch

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from tests.support.paths import PROGRAMS
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 from tests.support.workspace import Workspace
 
@@ -64,21 +64,21 @@ def estimator(tmp_path, exit_stack):
 
 
 class TestLoops:
-    @needs()
+    @needs_pytorch_2_6
     def test_a_loop_gets_the_plan_of_four_machines(self, estimator):
         estimator.assert_estimate(
             [PROGRAM, "join"], method="sparse", trainedWeights=10, lrFactor=2, stepsPerWorker=20
         )
 
     @pytest.mark.slow
-    @needs()
+    @needs_pytorch_2_6
     def test_a_short_training_is_ended_before_it_saves(self, estimator):
         run = estimator.trial(PROGRAM, "join", "320")
         assert run.returncode == 1
         assert "ended its training after 2 steps" in run.stderr
 
     @pytest.mark.slow
-    @needs()
+    @needs_pytorch_2_6
     def test_a_program_that_never_joins_is_ended_before_it_saves(self, estimator):
         run = estimator.trial("-c", NEVER_JOINS)
         assert run.returncode == 1

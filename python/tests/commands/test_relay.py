@@ -18,7 +18,7 @@ import dpwa
 from tests.support.paths import REPOSITORY
 from tests.support.programs import lora
 from tests.support.programs.lora import BEST_AT, PAUSE_AT, STEPS, base_and_config
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 
 # It learns its argument. With a negative one, it hangs halfway.
@@ -62,7 +62,7 @@ def save_adapter(base_model, lora_config):
     model.save_pretrained("adapter")
 
 
-@needs()
+@needs_pytorch_2_6
 @pytest.mark.slow
 def test_a_program_joins_with_its_own_token_and_the_pulled_and_kept_files_have_its_weights(
     machines, tmp_path
@@ -114,7 +114,7 @@ def test_systemd_accepts_the_unit_of_the_guide(tmp_path):
 
 
 @pytest.mark.slow
-@needs()
+@needs_pytorch_2_6
 def test_other_data_are_admitted_after_a_preemption_but_not_after_dpwa_stop(machines):
     def train(target):
         return machines.start(

@@ -11,10 +11,10 @@ import torch
 
 import dpwa
 from tests.support.machines import Machines
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 
-pytestmark = [needs(), pytest.mark.scripts]
+pytestmark = [needs_pytorch_2_6, pytest.mark.scripts]
 
 # It trains, and then runs its first argument. With "hang" as the second, it hangs halfway.
 PROGRAM = """

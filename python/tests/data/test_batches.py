@@ -13,9 +13,9 @@ from torch.utils.data import DataLoader, IterableDataset
 import dpwa
 from tests.support.clusters import cluster
 from tests.support.logs import Warnings
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 READY = list(torch.arange(83).split(4))
 

@@ -9,42 +9,52 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from tests.support.clusters import cluster
-from tests.support.logs import heard
+from tests.support.logs import returns_warnings
 from tests.support.scripts import NUMBERS, Positions, begin, step, train_until_both_have_warned
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.training import RATE
 
-pytestmark = [pytest.mark.versions, needs()]
+pytestmark = [pytest.mark.versions, needs_pytorch_2_6]
 
 
 def test_files_in_another_order_are_reported_and_the_summary_claims_no_coverage(workspace):
-    for summary, warnings in workspace.team(2).run(train_with_difference, "order", "order"):
+    for summary, warnings in workspace.team(2).run(train_with_difference, "order"):
         assert "DividesOtherData" in warnings
         assert summary.samples_unread is None
         assert summary.why_coverage_is_unknown == "the workers' data differ"
 
 
 def test_frozen_tensors_that_differ_get_a_warning(workspace):
-    for _, warnings in workspace.team(2).run(train_with_difference, "frozen", "frozen"):
+    for _, warnings in workspace.team(2).run(train_with_difference, "frozen"):
         assert "HasOtherFrozenTensors" in warnings
 
 
 def test_random_augmentation_is_not_reported_as_different_data(workspace):
-    for summary, warnings in workspace.team(2).run(train_with_difference, "noise", "noise"):
+    for summary, warnings in workspace.team(2).run(train_with_difference, "noise"):
         assert summary.samples_unread == 0
         assert "DividesOtherData" not in warnings
 
 
-def test_a_loader_that_cannot_be_sharded_is_rejected_before_the_first_step():
-    class Warm(DataLoader):
-        def __init__(self, data):
-            super().__init__(data)
-            self.running = super().__iter__()
+class Warm(DataLoader):
+    def __init__(self, data):
+        super().__init__(data)
+        self.running = super().__iter__()
 
-    class Bypassing(DataLoader):
-        def __iter__(self):
-            return iter(self.dataset)
 
+class Bypassing(DataLoader):
+    def __iter__(self):
+        return iter(self.dataset)
+
+
+@pytest.mark.parametrize(
+    ("kind", "message"),
+    [
+        pytest.param(Warm, "keeps an iterator", id="warm"),
+        pytest.param(Bypassing, "do not come from Dpwa's sampler", id="bypassing"),
+        pytest.param(list, "not a torch.utils.data.DataLoader", id="list"),
+    ],
+)
+def test_a_loader_that_cannot_be_sharded_is_rejected_before_the_first_step(kind, message):
     def read_first_batch(loader):
         net = nn.Linear(1, 1)
         optimizer = torch.optim.SGD(net.parameters(), RATE)
@@ -53,15 +63,11 @@ def test_a_loader_that_cannot_be_sharded_is_rejected_before_the_first_step():
         with batches.training:
             next(iter(batches))
 
-    with pytest.raises(TypeError, match="keeps an iterator"):
-        read_first_batch(Warm(range(8)))
-    with pytest.raises(TypeError, match="do not come from Dpwa's sampler"):
-        read_first_batch(Bypassing(range(8)))
-    with pytest.raises(TypeError, match=r"not a torch.utils.data.DataLoader"):
-        read_first_batch([1])
+    with pytest.raises(TypeError, match=message):
+        read_first_batch(kind(range(8)))
 
 
-@heard
+@returns_warnings
 def train_with_difference(me, kind):
     class Augmented(Positions):
         def __getitem__(self, index):

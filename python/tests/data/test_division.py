@@ -11,12 +11,12 @@ from torch.utils.data import DataLoader, IterableDataset, Sampler, Subset
 
 import dpwa
 from tests.support.clusters import DEFAULT, cluster, free_ports
-from tests.support.logs import Warnings, heard
+from tests.support.logs import Warnings, returns_warnings
 from tests.support.scripts import NUMBERS, begin, step, train_until_both_have_warned
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 
 class Repeating(Sampler):
@@ -38,7 +38,7 @@ class Shuffled(IterableDataset):
 
 @pytest.mark.parametrize("accumulation", [4, 2])
 def test_repeated_batches_stay_together_and_workers_get_different_ones(workspace, accumulation):
-    results = workspace.team(2).run(train_on_repeats, accumulation, accumulation)
+    results = workspace.team(2).run(train_on_repeats, accumulation)
     read = {number for batches in results for batch in batches[::4] for number in batch}
     assert read == set(range(960))
     for batches in results:
@@ -63,7 +63,7 @@ def test_streams_that_shuffle_and_samplers_without_a_length_are_sharded(loader):
 
 @pytest.mark.parametrize("is_compiled", [False, True])
 def test_workers_that_read_the_same_batches_get_a_warning(workspace, is_compiled):
-    for _, warnings in workspace.team(2).run(train_without_dividing, is_compiled, is_compiled):
+    for _, warnings in workspace.team(2).run(train_without_dividing, is_compiled):
         assert re.search(r"TrainsOnSameBatches: .*\bw\d", warnings)
 
 
@@ -80,7 +80,7 @@ def test_skipping_batches_before_the_first_step_warns_but_prefetching_does_not(s
 
 @pytest.mark.parametrize("is_stream", [False, True])
 def test_data_that_the_script_has_already_sharded_cause_a_warning(workspace, is_stream):
-    for _, warnings in workspace.team(2).run(train_on_subset, is_stream, is_stream):
+    for _, warnings in workspace.team(2).run(train_on_subset, is_stream):
         assert re.search("DividesOtherData: .*divide_data=False", warnings)
 
 
@@ -95,7 +95,7 @@ def test_a_loop_over_the_unsharded_loader_is_rejected_at_its_first_step():
 
 
 def test_workers_draw_different_numbers_after_they_have_loaded_one_checkpoint(workspace):
-    first, second = workspace.team(2).run(resume_and_draw, *free_ports(2))
+    first, second = workspace.team(2).run_each(resume_and_draw, *free_ports(2))
     assert second != first
 
 
@@ -113,7 +113,7 @@ def train_on_repeats(me, accumulation):
     return batches
 
 
-@heard
+@returns_warnings
 def train_without_dividing(me, is_compiled):
     torch.manual_seed(1)
     net = nn.Sequential(nn.Linear(1, 1))
@@ -131,7 +131,7 @@ def train_without_dividing(me, is_compiled):
         train_until_both_have_warned(me, training, train_step)
 
 
-@heard
+@returns_warnings
 def train_on_subset(me, is_stream):
     class Stream(IterableDataset):
         def __iter__(self):

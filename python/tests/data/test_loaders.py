@@ -13,10 +13,10 @@ import dpwa
 from tests.support.clusters import cluster
 from tests.support.logs import Warnings
 from tests.support.scripts import NUMBERS, Positions, Stream
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.training import RATE
 
-pytestmark = [pytest.mark.versions, needs()]
+pytestmark = [pytest.mark.versions, needs_pytorch_2_6]
 
 
 class LoneWorker:

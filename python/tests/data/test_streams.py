@@ -19,9 +19,9 @@ class Unrepeatable(IterableDataset):
 
 
 def test_a_resumed_run_continues_its_stream_without_decoding_it_again(workspace):
-    workspace.team(2).run(train_on_stream, *[("stateful", 0.7)] * 2)
+    workspace.team(2).run(train_on_stream, ("stateful", 0.7))
     before = workspace.samples().total()
-    results = workspace.team(2).run(train_on_stream, *[("stateful", 2)] * 2)
+    results = workspace.team(2).run(train_on_stream, ("stateful", 2))
 
     workspace.assert_read(epochs=1)
     assert [summary.samples_unread for summary, _ in results] == [0, 0]
@@ -32,13 +32,13 @@ def test_a_resumed_run_continues_its_stream_without_decoding_it_again(workspace)
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["shuffled", "taken", "processes"])
 def test_streams_of_hugging_face_are_read_fully_by_unequal_workers(workspace, kind):
-    (summary, _), _ = workspace.team(2).run(train_on_stream, (kind, 2), (kind, 2))
+    (summary, _), _ = workspace.team(2).run(train_on_stream, (kind, 2))
     workspace.assert_read(epochs=1)
     assert (summary.samples_read, summary.samples_unread) == (960, 0)
 
 
 def test_the_summary_claims_no_coverage_of_a_stream_that_does_not_repeat_itself(workspace):
-    for summary, _ in workspace.team(2).run(train_on_stream, *[("unrepeatable", 2)] * 2):
+    for summary, _ in workspace.team(2).run(train_on_stream, ("unrepeatable", 2)):
         assert summary.samples_unread is None
         assert "coverage is unknown, because the stream is not the same each time" in str(summary)
 

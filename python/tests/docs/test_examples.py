@@ -14,7 +14,7 @@ import torch
 
 from tests.support.clusters import free_ports
 from tests.support.paths import PROGRAMS, REPOSITORY
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 from tests.support.workspace import Workspace
 
@@ -58,27 +58,19 @@ class Examples(Workspace):
         (self.folder / name).write_text(begin_together + hook + source)
         unwrapped = source.replace("\\\n", "")
         command = shlex.split(re.search(r"^    (dpwa run .*)", unwrapped, re.MULTILINE)[1])
-        run = subprocess.run(
-            [sys.executable, "-m", *command],
-            cwd=self.folder,
-            env=environment_in(self.folder),
-            timeout=TIMEOUT,
-            text=True,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-        )
+        self.output = self.run_python("-m", *command, env=environment_in(self.folder))
 
-        assert run.returncode == 0, run.stdout
-        assert (self.folder / model).exists(), run.stdout
-        results = re.findall(pattern, run.stdout)
-        self.output = run.stdout
-        assert results == results[:1] * printing, run.stdout
+        assert (self.folder / model).exists(), self.output
+        results = re.findall(pattern, self.output)
+        assert results == results[:1] * printing, self.output
         return results[0]
 
-    def run_python(self, *arguments):
+    def run_python(self, *arguments, env=None):
+        """Runs Python in the folder, checks that it succeeds, and returns all its output."""
         run = subprocess.run(
             [sys.executable, *arguments],
             cwd=self.folder,
+            env=env,
             timeout=TIMEOUT,
             text=True,
             stdout=subprocess.PIPE,
@@ -94,16 +86,16 @@ def examples(tmp_path, exit_stack):
 
 
 class TestExamples:
-    @needs()
+    @needs_pytorch_2_6
     def test_the_quick_start_runs(self, examples):
         assert first_block("tutorials/quickstart-pytorch.md", "python") == code_of("quickstart.py")
         assert float(examples.run_example("quickstart.py", ACCURACY, "model.pt")) > 90
 
-    @needs()
+    @needs_pytorch_2_6
     def test_the_plain_loop_example_runs(self, examples):
         assert float(examples.run_example("loop.py", ACCURACY, "model.pt")) > 90
 
-    @needs()
+    @needs_pytorch_2_6
     def test_the_diff_for_ddp_users_turns_a_working_script_into_the_plain_loop(
         self, examples, tmp_path
     ):
@@ -178,7 +170,7 @@ class TestExamples:
     def test_the_lightning_example_runs(self, examples):
         assert float(examples.run_example("with_lightning.py", ACCURACY, "model.ckpt")) > 90
 
-    @needs()
+    @needs_pytorch_2_6
     def test_the_fsdp_islands_example_runs(self, examples):
         assert float(examples.run_example("fsdp_islands.py", ACCURACY, "model.pt")) > 90
 

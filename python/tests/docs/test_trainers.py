@@ -105,7 +105,7 @@ def with_fastai(me, stops):
     return worker.result.summary, loss, rates
 
 
-def with_wrapper_of_fastai(me, _):
+def with_wrapper_of_fastai(me):
     from fastai.optimizer import OptimWrapper
 
     model = nn.Linear(4, 1)
@@ -117,7 +117,7 @@ def with_wrapper_of_fastai(me, _):
 
 
 def check_training(workspace, program, peak_rate):
-    for summary, loss, rates in workspace.team(2).run(program, False, False):
+    for summary, loss, rates in workspace.team(2).run(program, False):
         assert (summary.outcome, summary.samples_unread) == ("completed", 0)
         assert loss < 0.1  # it starts at about 3
         # Two workers raise the rate, and the schedule reaches its end.
@@ -128,7 +128,7 @@ def check_training(workspace, program, peak_rate):
 
 
 def check_stop(workspace, program):
-    for summary, _, _ in workspace.team(2).run(program, True, False):
+    for summary, _, _ in workspace.team(2).run_each(program, True, False):
         assert (summary.outcome, summary.stopped_by) == ("stopped", "w1")
 
 
@@ -156,4 +156,4 @@ def test_a_cancelled_fit_of_fastai_ends_the_run(workspace):
 
 
 def test_the_wrapper_of_fastai_needs_no_marks(workspace):
-    assert workspace.team(1).run(with_wrapper_of_fastai, None) == [1]
+    assert workspace.team(1).run(with_wrapper_of_fastai) == [1]

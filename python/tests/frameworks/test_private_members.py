@@ -18,7 +18,7 @@ from torch.utils.data import DataLoader
 import dpwa
 from dpwa._frameworks import checks, private_members, versions
 from tests.support.paths import REPOSITORY
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 from tests.support.sources import MODULES
 
 pytestmark = pytest.mark.versions
@@ -178,7 +178,7 @@ class TestVersions:
             assert f"\n{package}=={oldest}." in trainers + first
             assert f"\n{package}=={newest}." in trainers + last
 
-    @needs()
+    @needs_pytorch_2_6
     def test_an_untested_version_gets_one_line_and_trains(self, monkeypatch, caplog):
         net = nn.Linear(1, 1)
         monkeypatch.setattr(versions, "TESTED", {"torch": ("1.0", "1.1")})
@@ -193,28 +193,22 @@ class TestVersions:
         assert re.search(r"torch \S+ \(tested: 1.0 to 1.1\)", record.getMessage())
 
 
-def assert_renames_are_named(workspace, package):
-    ((failures, tried),) = workspace.team(1).run(rename_each, package)
-    assert failures == {}
-    assert tried > 0
-
-
 @needs("transformers", "accelerate", "datasets", "lightning")
 class TestRenames:
-    def test_torch(self, workspace):
-        assert_renames_are_named(workspace, "torch")
-
-    @pytest.mark.slow
-    def test_transformers(self, workspace):
-        assert_renames_are_named(workspace, "transformers")
-
-    def test_datasets_and_accelerate(self, workspace):
-        assert_renames_are_named(workspace, "datasets")
-        assert_renames_are_named(workspace, "accelerate")
-
-    @pytest.mark.slow
-    def test_lightning(self, workspace):
-        assert_renames_are_named(workspace, "lightning")
+    @pytest.mark.parametrize(
+        "package",
+        [
+            "torch",
+            pytest.param("transformers", marks=pytest.mark.slow),
+            "datasets",
+            "accelerate",
+            pytest.param("lightning", marks=pytest.mark.slow),
+        ],
+    )
+    def test_each_renamed_member_is_named(self, workspace, package):
+        failures, tried = workspace.team(1).run_one(0, rename_each, package)
+        assert failures == {}
+        assert tried > 0
 
     def test_a_subclass_that_overrides_a_removed_method_does_not_hide_that(self, workspace):
         (error,) = workspace.team(1).run(without_method, "_determine_best_metric")

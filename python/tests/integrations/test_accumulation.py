@@ -232,7 +232,7 @@ def run_on(workspace, framework):
         team = workspace.team(
             workers, world_size=world_size, settings="timeout_ms: 300\n" if world_size else ""
         )
-        return team.run(train, *[{"framework": framework, **options}] * workers)
+        return team.run(train, {"framework": framework, **options})
 
     return run_on
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 from tests.support.training import Net, Settings, train
 from tests.support.waiting import TIMEOUT
 from tests.support.workspace import METHOD
@@ -27,10 +27,10 @@ def in_each_framework(*marks):
         pytest.param("trainer", METHOD, marks=[trainer, slow, gpu, *marks]),
         pytest.param("lightning", METHOD, marks=[lightning, slow, gpu, *marks]),
         pytest.param("accelerate", METHOD, marks=[needs("accelerate"), slow, gpu, *marks]),
-        pytest.param("loop", METHOD, marks=needs()),
+        pytest.param("loop", METHOD, marks=needs_pytorch_2_6),
         pytest.param("trainer", "sparse", marks=trainer),
         pytest.param("lightning", "sparse", marks=[lightning, slow]),
-        pytest.param("loop", "sparse", marks=[needs(), gpu]),
+        pytest.param("loop", "sparse", marks=[needs_pytorch_2_6, gpu]),
     ]
     return pytest.mark.parametrize(("framework", "method"), cases)
 
@@ -39,9 +39,10 @@ def in_each_framework(*marks):
 def resume(framework, workspace):
     def resume(before, after):
         dies = Settings(framework, events=[("meet", 20), ("meet", 41), ("kill", 41)])
-        workspace.team(before).run(train, replace(dies, save_at=40), *[dies] * (before - 1))
+        programs = [replace(dies, save_at=40)] + [dies] * (before - 1)
+        workspace.team(before).run_each(train, *programs, may_die=range(before))
         first = workspace.samples(0)
-        results = workspace.team(after).run(train, *[Settings(framework, resumes=True)] * after)
+        results = workspace.team(after).run(train, Settings(framework, resumes=True))
 
         workspace.assert_complete(results, framework)
         if after == 1:
@@ -55,7 +56,7 @@ def resume(framework, workspace):
 def test_workers_with_other_batch_sizes_seeds_and_prefetch_read_every_sample_in_every_epoch(
     workspace, framework
 ):
-    results = workspace.team(2).run(
+    results = workspace.team(2).run_each(
         train,
         Settings(framework, batch=32, loader_workers=1),
         Settings(framework, batch=5, accumulation=3, seed=1),
@@ -63,15 +64,15 @@ def test_workers_with_other_batch_sizes_seeds_and_prefetch_read_every_sample_in_
 
     workspace.assert_complete(results, framework)
     counted = [sum(workspace.samples(rank).values()) for rank in range(2)]
-    assert [share.samples for share in results[0][0].workers] == counted
+    assert [share.samples for share in results[0].summary.workers] == counted
 
 
 @in_each_framework()
 def test_a_fast_worker_reads_a_stragglers_remaining_samples(workspace, framework):
-    results = workspace.team(2).run(train, Settings(framework, follows=5), Settings(framework))
+    results = workspace.team(2).run_each(train, Settings(framework, follows=5), Settings(framework))
 
     workspace.assert_complete(results, framework)
-    _, fast = results[0][0].workers
+    _, fast = results[0].summary.workers
     assert fast.steps > 1.5 * 120
 
 
@@ -81,13 +82,14 @@ def test_local_datasets_of_any_size_are_read(framework, workspace):
         Settings(framework, samples=samples, divide_data=False)
         for samples in (range(100), range(100, 960))
     )
-    workspace.assert_complete(workspace.team(2).run(train, small, large), framework)
+    workspace.assert_complete(workspace.team(2).run_each(train, small, large), framework)
 
 
 @in_each_framework()
 def test_the_survivor_reads_a_killed_workers_unread_and_prefetched_samples(framework, workspace):
     dies = Settings(framework, loader_workers=1, events=[("meet", 12), ("kill", 12)])
-    _, survivor = workspace.team(2).run(train, dies, Settings(framework, events=[("meet", 12)]))
+    survives = Settings(framework, events=[("meet", 12)])
+    _, survivor = workspace.team(2).run_each(train, dies, survives, may_die=[0])
     workspace.assert_complete([survivor], framework)
 
 
@@ -96,25 +98,24 @@ def test_a_worker_that_is_told_to_shut_down_does_not_stop_the_run(workspace, fra
     team = workspace.team(2)
     team.start(0, train, Settings(framework, events=[("terminate", 5)]))
     team.start(1, train_after_event, Settings(framework))
-    left = team.result(0)
+    # Lightning answers the signal by exiting.
+    left = team.result(0, may_die=framework == "lightning")
     team.event.set()
 
-    assert (left[0].outcome if left else "left") == "left"
+    assert left is None or left.summary.outcome == "left"
     workspace.assert_complete([team.result(1)], framework)
 
 
 @in_each_framework()
 def test_early_stopping_in_one_worker_stops_all(framework, workspace):
     endless = Settings(framework, epochs=10_000)
-    (first, weights, _), (second, same, _) = workspace.team(2).run(
-        train, endless, replace(endless, stop_at=10)
-    )
+    first, second = workspace.team(2).run_each(train, endless, replace(endless, stop_at=10))
 
-    ends = [(summary.outcome, summary.stopped_by) for summary in (first, second)]
+    ends = [(one.summary.outcome, one.summary.stopped_by) for one in (first, second)]
     assert ends == [("stopped", "w2")] * 2
-    assert "stopped early" in str(first)
-    assert same == weights
-    workspace.assert_saved(weights, framework)
+    assert "stopped early" in str(first.summary)
+    assert second.weights == first.weights
+    workspace.assert_saved(first.weights, framework)
 
 
 @in_each_framework()
@@ -129,8 +130,9 @@ def test_a_run_resumes_with_more_workers(resume):
 
 @in_each_framework()
 def test_workers_resume_the_run_of_a_single_one(workspace, framework):
-    workspace.team(1).run(train, Settings(framework, save_at=120, events=[("kill", 121)]))
-    results = workspace.team(2).run(train, *[Settings(framework, resumes=True)] * 2)
+    dies = Settings(framework, save_at=120, events=[("kill", 121)])
+    workspace.team(1).run(train, dies, may_die=[0])
+    results = workspace.team(2).run(train, Settings(framework, resumes=True))
 
     workspace.assert_complete(results, framework)
 

@@ -5,9 +5,9 @@ import pickle
 
 import pytest
 
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 
-pytestmark = [pytest.mark.versions, needs()]
+pytestmark = [pytest.mark.versions, needs_pytorch_2_6]
 
 
 def test_the_examples_in_the_docstrings_of_counts_and_ranks_are_true():

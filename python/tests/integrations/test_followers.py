@@ -6,10 +6,10 @@ import pytest
 import torch
 
 from tests.support.final_model import fit_and_stand_by, new_net, weights_of
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.workspace import SPARSE_WITH_SAVER
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 
 def save_in_turn(me, folder):
@@ -42,7 +42,9 @@ def test_each_folder_gets_the_final_model_once_even_if_it_has_an_older_one(works
     (tmp_path / "other").mkdir()
     torch.save(torch.zeros(1), tmp_path / "other/model.pt")
 
-    workspace.team(4).run(save_in_turn, "shared", "shared", "other", "other")
+    workspace.team(4).run_each(
+        save_in_turn, "shared", "shared", "other", "other", may_die=[1, 2, 3]
+    )
 
     assert [file.read_text() for file in tmp_path.glob("loaded-*")] == ["True"] * 4
     writers = sorted(file.name[-1] for file in tmp_path.glob("written-*"))

@@ -336,7 +336,7 @@ def with_trainer(me):
 
 def assert_harmless(workspace, program, is_quick):
     team = workspace.team(1, world_size=2, settings="timeout_ms: 100\n")
-    (state,) = team.run(capture, program)
+    state = team.run_one(0, capture, program)
     team.start(1, fuzz, program, state, is_quick)
     cases, failures = team.result(1)
     print(f"{len(failures)} of {cases} cases have failed.")

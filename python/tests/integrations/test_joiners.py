@@ -8,6 +8,7 @@ import re
 import shutil
 import types
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 import torch
@@ -15,96 +16,18 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
-from tests.support.logs import heard
+from tests.support.logs import returns_warnings
 from tests.support.programs import replaced
 from tests.support.programs.replaced import RATE, STEPS
 from tests.support.scripts import callback
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.versions
 
 
-@needs("transformers", "accelerate")
-class TestFromTheRelay:
-    @pytest.mark.slow
-    def test_records_that_are_newer_than_the_weights_neither_stop_the_run_early_nor_count_as_an_earlier_run(
-        self, outages, tmp_path
-    ):
-        team = outages.relay(tmp_path, every=3600)
-        team.start(0, improve, 100)
-        outages.await_workers(team, (tmp_path / "trained").exists)
-        outages.lose(team, [0])
-        team.start(1, improve, None)
-        assert team.result(1)[0] == "completed"
-        assert set(os.listdir(tmp_path / "out")) == {
-            f"checkpoint-{step}" for step in range(10, STEPS + 1, 10)
-        }
-
-    @pytest.mark.slow
-    def test_a_rerun_gets_the_final_weights_and_leaves_frozen_copies_and_the_last_checkpoint_alone(
-        self, outages, tmp_path
-    ):
-        team = outages.relay(tmp_path)
-        last = tmp_path / f"out/checkpoint-{STEPS}/optimizer.pt"
-        team.run(improve, None)
-        written = last.stat().st_mtime_ns
-        outages.lose(team, [0])
-        ((outcome, error, are_copies_untouched),) = team.run(improve, None)
-        assert outcome == "completed"
-        assert error < 0.1
-        assert last.stat().st_mtime_ns == written
-        assert are_copies_untouched
-
-
-def improve(me, lost_at):
-    """Its metric improves in every step. It waits at step 20 until the relay has a copy."""
-    from transformers import EarlyStoppingCallback, Trainer, TrainingArguments
-
-    from dpwa.transformers import prepare_trainer
-
-    def began(_, state, __):
-        until(lambda: state.global_step < 20 or "Saved the" in Path("relay.log").read_text())
-        if state.global_step == lost_at:
-            Path("trained").touch()
-            until(lambda: False)
-
-    dpwa.init()
-    net = Plain(me)
-    net.steps = -STEPS * 3
-    initial = net.weight.tolist()
-    reference = copy.deepcopy(net)
-    net.frozen = copy.deepcopy(net).requires_grad_(False)
-    args = TrainingArguments(
-        "out",
-        use_cpu=True,
-        report_to="none",
-        optim="sgd",
-        learning_rate=RATE,
-        max_grad_norm=0,
-        max_steps=STEPS,
-        eval_strategy="steps",
-        eval_steps=10,
-        save_steps=10,
-        metric_for_best_model="score",
-    )
-    trainer = Trainer(
-        net,
-        args,
-        train_dataset=replaced.DATA,
-        eval_dataset=replaced.DATA[:8],
-        callbacks=[callback(on_step_begin=began), EarlyStoppingCallback(3)],
-        compute_metrics=lambda _: {"score": int(trainer.state.global_step)},
-    )
-    prepare_trainer(trainer).train()
-    return (
-        trainer.dpwa.summary.outcome,
-        replaced.error_of(net),
-        initial == reference.weight.tolist() == net.frozen.weight.tolist(),
-    )
-
-
 def join(outages, program, *arguments):
+    """Starts w2 once w1 has trained a while, and returns the result of w2."""
     team = outages.team(2)
     team.start(0, program, *arguments)
     outages.await_workers(team, (outages.folder / "trained").exists)
@@ -121,10 +44,42 @@ def assert_stale_copies_are_named(outages, framework):
     ]
 
 
+@needs("transformers", "accelerate")
+class TestFromTheRelay:
+    @pytest.mark.slow
+    def test_records_that_are_newer_than_the_weights_neither_stop_the_run_early_nor_count_as_an_earlier_run(
+        self, outages, tmp_path
+    ):
+        team = outages.relay(tmp_path, every=3600)
+        team.start(0, improve, 100)
+        outages.await_workers(team, (tmp_path / "trained").exists)
+        outages.lose(team, [0])
+        team.start(1, improve)
+        assert team.result(1).outcome == "completed"
+        assert set(os.listdir(tmp_path / "out")) == {
+            f"checkpoint-{step}" for step in range(10, STEPS + 1, 10)
+        }
+
+    @pytest.mark.slow
+    def test_a_rerun_gets_the_final_weights_and_leaves_frozen_copies_and_the_last_checkpoint_alone(
+        self, outages, tmp_path
+    ):
+        team = outages.relay(tmp_path)
+        last = tmp_path / f"out/checkpoint-{STEPS}/optimizer.pt"
+        team.run_one(0, improve)
+        written = last.stat().st_mtime_ns
+        outages.lose(team, [0])
+        rerun = team.run_one(0, improve)
+        assert rerun.outcome == "completed"
+        assert rerun.error < 0.1
+        assert last.stat().st_mtime_ns == written
+        assert rerun.are_copies_untouched
+
+
 class TestJoiners:
     """w1 trains a while and waits. Then w2 joins, takes two steps and reports."""
 
-    @needs()
+    @needs_pytorch_2_6
     def test_a_declared_average_and_the_step_size_are_handed_over_and_no_other_copy_is_written(
         self, outages
     ):
@@ -160,7 +115,7 @@ class TestJoiners:
 
     @needs("transformers", "accelerate", "lightning")
     def test_a_wrong_path_does_not_start_the_run_from_the_beginning(self, outages):
-        for error in outages.team(2).run(with_wrong_path, "trainer", "lightning"):
+        for error in outages.team(2).run_each(with_wrong_path, "trainer", "lightning"):
             assert re.search("checkpoint-10 does not exist.*Check the path", error)
 
     @needs("transformers", "accelerate")
@@ -212,6 +167,68 @@ class Plain(nn.Linear):
         }
 
 
+def arguments_for(folder, **options):
+    from transformers import TrainingArguments
+
+    return TrainingArguments(
+        folder,
+        use_cpu=True,
+        report_to="none",
+        optim="sgd",
+        learning_rate=RATE,
+        max_grad_norm=0,
+        **options,
+    )
+
+
+class Improved(NamedTuple):
+    outcome: str
+    error: float
+    are_copies_untouched: bool
+
+
+def improve(me, lost_at=None):
+    """Its metric improves in every step. It waits at step 20 until the relay has a copy."""
+    from transformers import EarlyStoppingCallback, Trainer
+
+    from dpwa.transformers import prepare_trainer
+
+    def began(_, state, __):
+        until(lambda: state.global_step < 20 or "Saved the" in Path("relay.log").read_text())
+        if state.global_step == lost_at:
+            Path("trained").touch()
+            until(lambda: False)
+
+    dpwa.init()
+    net = Plain(me)
+    net.steps = -STEPS * 3
+    initial = net.weight.tolist()
+    reference = copy.deepcopy(net)
+    net.frozen = copy.deepcopy(net).requires_grad_(False)
+    args = arguments_for(
+        "out",
+        max_steps=STEPS,
+        eval_strategy="steps",
+        eval_steps=10,
+        save_steps=10,
+        metric_for_best_model="score",
+    )
+    trainer = Trainer(
+        net,
+        args,
+        train_dataset=replaced.DATA,
+        eval_dataset=replaced.DATA[:8],
+        callbacks=[callback(on_step_begin=began), EarlyStoppingCallback(3)],
+        compute_metrics=lambda _: {"score": int(trainer.state.global_step)},
+    )
+    prepare_trainer(trainer).train()
+    return Improved(
+        trainer.dpwa.summary.outcome,
+        replaced.error_of(net),
+        initial == reference.weight.tolist() == net.frozen.weight.tolist(),
+    )
+
+
 def with_copies(me):
     net = Plain(me)
     nn.init.zeros_(net.bias)
@@ -245,7 +262,10 @@ def train_in(framework, net, attributes=None, checkpoint=None):
 
     from dpwa.lightning import DpwaStrategy
 
-    copies = type("Copies", (TrainerCallback if framework == "trainer" else L.Callback,), {})()
+    class Copies(TrainerCallback if framework == "trainer" else L.Callback):
+        pass
+
+    copies = Copies()
     vars(copies).update(attributes or {})
     with contextlib.suppress(Reported):
         if framework == "trainer":
@@ -258,38 +278,30 @@ def train_in(framework, net, attributes=None, checkpoint=None):
 
 
 def plain_trainer(net, *callbacks):
-    from transformers import Trainer, TrainingArguments
+    from transformers import Trainer
 
     from dpwa.transformers import prepare_trainer
 
-    args = TrainingArguments(
-        "out",
-        use_cpu=True,
-        report_to="none",
-        optim="sgd",
-        learning_rate=RATE,
-        max_grad_norm=0,
-        save_steps=2,
-    )
+    args = arguments_for("out", save_steps=2)
     return prepare_trainer(Trainer(net, args, train_dataset=replaced.DATA, callbacks=[*callbacks]))
 
 
 def lightning_module(net):
     import lightning as L
 
-    module = type(
-        "Module",
-        (L.LightningModule,),
-        dict(
-            training_step=lambda _, batch: net(**batch),
-            configure_optimizers=lambda _: torch.optim.SGD(net.parameters(), RATE),
-        ),
-    )()
+    class Module(L.LightningModule):
+        def training_step(self, batch):
+            return net(**batch)
+
+        def configure_optimizers(self):
+            return torch.optim.SGD(net.parameters(), RATE)
+
+    module = Module()
     module.net = net
     return module
 
 
-@heard
+@returns_warnings
 def with_callback_copies(me, framework):
     dpwa.init()
     net = Plain(me)
@@ -343,29 +355,24 @@ def with_wrong_path(me, framework):
 
 
 def with_start_hook(me, action):
-    from transformers import EarlyStoppingCallback, Trainer, TrainingArguments
+    from transformers import EarlyStoppingCallback, Trainer
 
     from dpwa.transformers import prepare_trainer
 
     def began(_, state, __):
         seen.update(start=replaced.error_of(net), step=state.global_step)
-        net.bias.requires_grad_(False) if action == "freeze" else net.reset_parameters()
+        if action == "freeze":
+            net.bias.requires_grad_(False)
+        else:
+            net.reset_parameters()
 
     dpwa.init()
     net = Plain(me)
     seen = {}
     stopping = EarlyStoppingCallback(9)
     stopping.early_stopping_patience_counter = 0 if me.rank else 3
-    args = TrainingArguments(
-        f"out{me.rank}",
-        use_cpu=True,
-        report_to="none",
-        optim="sgd",
-        learning_rate=RATE,
-        max_grad_norm=0,
-        logging_steps=10,
-        eval_strategy="epoch",
-        metric_for_best_model="loss",
+    args = arguments_for(
+        f"out{me.rank}", logging_steps=10, eval_strategy="epoch", metric_for_best_model="loss"
     )
     trainer = Trainer(
         net,
@@ -388,17 +395,19 @@ def with_callback_state(me):
 
     from dpwa.lightning import DpwaStrategy
 
+    class Stateful(L.Callback):
+        def state_dict(self):
+            return state
+
+        def load_state_dict(self, saved):
+            state.update(saved)
+
     state = {"best": None, 3: (0, []), "name": "a"} if me.rank else STATE
-    net = Plain(me)
-    stateful = type(
-        "Stateful",
-        (L.Callback,),
-        dict(state_dict=lambda _: state, load_state_dict=lambda _, saved: state.update(saved)),
+    module = lightning_module(Plain(me))
+    trainer = L.Trainer(
+        strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[Stateful()]
     )
-    module = lightning_module(net)
     try:
-        L.Trainer(
-            strategy=DpwaStrategy(), accelerator="cpu", max_epochs=1, callbacks=[stateful()]
-        ).fit(module, DataLoader(replaced.DATA, 8))
+        trainer.fit(module, DataLoader(replaced.DATA, 8))
     except Reported:
         return repr(state)

@@ -3,6 +3,7 @@
 import collections
 import json
 import re
+from typing import NamedTuple
 
 import pytest
 from torch.utils.data import DataLoader
@@ -46,18 +47,23 @@ def test_probes_inside_a_training_train_locally(workspace, tmp_path, framework, 
 
 
 def test_a_nested_trainer_cannot_be_a_worker_or_change_the_main_process(workspace):
-    results = workspace.team(2).run(nest_in_lightning, None, None)
+    results = workspace.team(2).run(nest_in_lightning)
 
-    for errors, outcome, _ in results:
-        assert re.search("inside another Trainer.*without DpwaStrategy", errors[0])
-        assert re.search("inside another Trainer.*without prepare_trainer", errors[1])
-        assert outcome == "completed"
-    assert [is_main for *_, is_main in results] == [True, False]
+    for result in results:
+        assert re.search("inside another Trainer.*without DpwaStrategy", result.errors[0])
+        assert re.search("inside another Trainer.*without prepare_trainer", result.errors[1])
+        assert result.outcome == "completed"
+    assert [result.passes_rank_zero_only for result in results] == [True, False]
     workspace.assert_read(epochs=1)
 
 
-def nest_in_lightning(me, _):
-    """Returns the errors of two nested workers, the outcome, and whether rank_zero_only passes."""
+class Nested(NamedTuple):
+    errors: list  #: of the two nested workers
+    outcome: str
+    passes_rank_zero_only: bool
+
+
+def nest_in_lightning(me):
     import lightning
     from lightning.pytorch.utilities import rank_zero_only
 
@@ -78,4 +84,4 @@ def nest_in_lightning(me, _):
     module, trainer = module_of(me, enable_checkpointing=False, callbacks=[Nest()])
     type(module).on_train_start = lambda _: me.barrier.wait(TIMEOUT)
     trainer.fit(module, DataLoader(NUMBERS, 8))
-    return errors, trainer.strategy.training.summary.outcome, passes[0]
+    return Nested(errors, trainer.strategy.training.summary.outcome, passes[0])

@@ -337,7 +337,7 @@ def in_each_framework(in_gate):
 
 def compare(workspace, program, *situations, is_streamed=False, ranks=1):
     program = functools.partial(program, is_streamed=is_streamed, ranks=ranks)
-    workspace.team(ranks, is_oracle=True).run(program, *[Settings()] * ranks)
+    workspace.team(ranks, is_oracle=True).run(program, Settings())
     oracle = Observed(workspace, ranks)
     assert oracle.samples == dict.fromkeys(range(SAMPLES), EPOCHS)
     assert len(oracle.events(0, "log")) == STEPS // LOG_EVERY
@@ -355,11 +355,11 @@ def compare(workspace, program, *situations, is_streamed=False, ranks=1):
 
 
 def run_with_slow_rank_0(workspace, program):
-    return workspace.team(WORKERS).run(program, replace(USUAL, follows=3), USUAL)
+    return workspace.team(WORKERS).run_each(program, replace(USUAL, follows=3), USUAL)
 
 
 def run_with_2_of_8(workspace, program):
-    return workspace.team(WORKERS, world_size=8).run(program, USUAL, replace(USUAL, follows=3))
+    return workspace.team(WORKERS, world_size=8).run_each(program, USUAL, replace(USUAL, follows=3))
 
 
 def run_with_restart(workspace, program):
@@ -367,7 +367,7 @@ def run_with_restart(workspace, program):
     team = workspace.team(WORKERS)
     team.start(0, program, replace(USUAL, events=[("meet", 20), ("meet", 90), ("meet", 91)]))
     team.start(1, program, replace(USUAL, events=[("meet", 20), ("kill", 20)]))
-    assert team.result(1) is None
+    assert team.result(1, may_die=True) is None
     (workspace.folder / "events1").unlink()
     team.barrier.wait(TIMEOUT)
     team.start(1, program, USUAL)

@@ -15,11 +15,11 @@ import torch.distributed as dist
 import dpwa
 from tests.support.final_model import fit_and_stand_by, new_net, stand_by, weights_of
 from tests.support.programs import island_rank
-from tests.support.skips import needs, needs_fsdp2
+from tests.support.skips import needs, needs_fsdp2, needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 from tests.support.workspace import SPARSE_WITH_SAVER
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 
 def end_with(me, fate):
@@ -36,7 +36,7 @@ def end_with(me, fate):
     return training.is_main, training.finish().has_final_model
 
 
-def terminate_standby(me, _):
+def terminate_standby(me):
     def on_message(record):
         if getattr(record, "event_name", "") == "StandsBy":
             signal.raise_signal(signal.SIGTERM)
@@ -46,7 +46,7 @@ def terminate_standby(me, _):
     end_with(me, "ends")
 
 
-def leave(me, _):
+def leave(me):
     net = new_net()
     optimizer = torch.optim.SGD(net.parameters(), 0.01)
     training = dpwa.Training(net, optimizer, 100)
@@ -58,7 +58,7 @@ def leave(me, _):
     return training.summary.outcome
 
 
-def train_twice(me, _):
+def train_twice(me):
     net = new_net()
     training = fit_and_stand_by(me, net)
     saved = training.finish().save("model.pt", lambda path: torch.save(weights_of(net), path))
@@ -102,7 +102,7 @@ def method():
 
 def test_nobody_repeats_a_script_that_fails_and_its_model_is_kept(islands, tmp_path):
     team = islands.team(2)
-    team.run(end_with, "fails", "fails")
+    team.run(end_with, "fails", may_die=[0, 1])
 
     assert_ended(islands, team, [1, 0], returned=[0])
     assert (tmp_path / "dpwa-w1.final.safetensors").exists()
@@ -111,13 +111,14 @@ def test_nobody_repeats_a_script_that_fails_and_its_model_is_kept(islands, tmp_p
 def test_the_next_worker_takes_over_from_a_saver_that_exits_in_its_sigterm_handler(islands):
     team = islands.team(3)
 
-    assert team.run(end_with, "is preempted", "ends", "ends") == [None, (True, True), None]
+    results = team.run_each(end_with, "is preempted", "ends", "ends", may_die=[0, 2])
+    assert results == [None, (True, True), None]
     assert_ended(islands, team, [0, 0, 0], returned=[0, 1])
 
 
 def test_sigterm_ends_a_worker_that_stands_by_without_the_scripts_handler(islands):
     team = islands.team(2)
-    team.run(terminate_standby, 0, 0)
+    team.run(terminate_standby, may_die=[1])
 
     assert_ended(islands, team, [0, -signal.SIGTERM], returned=[0])
 
@@ -125,12 +126,12 @@ def test_sigterm_ends_a_worker_that_stands_by_without_the_scripts_handler(island
 def test_one_worker_goes_on_if_all_leave(islands):
     team = islands.team(2)
 
-    assert team.run(leave, 0, 0) in (["incomplete", None], [None, "incomplete"])
+    assert team.run(leave, may_die=[0, 1]) in (["incomplete", None], [None, "incomplete"])
     assert_ended(islands, team, [0, 0], returned=[])
 
 
 def test_all_workers_follow_into_a_second_training_with_the_savers_weights(islands, tmp_path):
-    assert islands.team(3).run(train_twice, 0, 0, 0) == ["returned", None, None]
+    assert islands.team(3).run(train_twice, may_die=[1, 2]) == ["returned", None, None]
 
     saved = torch.load(tmp_path / "model.pt").tolist()
     assert [torch.load(tmp_path / f"between{rank}") for rank in range(3)] == [

@@ -93,5 +93,5 @@ def resume_without_time_left(me, seconds):
 @needs("lightning")
 @pytest.mark.versions
 def test_a_checkpoint_that_has_used_up_max_time_is_refused(workspace):
-    (error,) = workspace.team(2).run(resume_without_time_left, 60)
+    error = workspace.team(2).run_one(0, resume_without_time_left, 60)
     assert "trained for 60 s, which has used up max_time" in error

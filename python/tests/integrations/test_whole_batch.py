@@ -16,7 +16,7 @@ import dpwa
 from dpwa._integrations.accumulation import DividedBatch
 from dpwa._integrations.whole_batch import WholeBatchClipping, WholeBatchTokens, scale_gradients
 from tests.support.devices import DEVICE, GPU
-from tests.support.skips import needs, needs_simulated_gpu
+from tests.support.skips import needs, needs_pytorch_2_6, needs_simulated_gpu
 
 SPLIT = 4
 SAMPLES = 192
@@ -46,7 +46,7 @@ def clip(net, clipping):
 
 
 @pytest.mark.gpu_gate
-@needs()
+@needs_pytorch_2_6
 class TestEstimates:
     def test_a_rare_gradient_is_clipped_as_much_as_its_whole_batch(self, clip):
         for gradient, expected in (3, (0.75, 3)), (8, (2, 4)):

@@ -7,6 +7,7 @@ import logging
 import os
 import time
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 import torch
@@ -14,7 +15,7 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
-from tests.support.logs import heard
+from tests.support.logs import returns_warnings
 from tests.support.scripts import NUMBERS, module_of, trainer_of
 from tests.support.skips import needs
 from tests.support.training import RATE, Net, Settings
@@ -26,17 +27,17 @@ pytestmark = [pytest.mark.versions, needs("transformers", "accelerate", "lightni
 def test_the_trainer_shows_one_process_and_the_epochs_the_loss_and_the_tokens_of_the_run(
     workspace, tmp_path
 ):
-    (world, lines, logs, total), (other, *_) = workspace.team(2).run(
+    main, other = workspace.team(2).run_each(
         log_with_trainer, Settings(follows=3), Settings(seconds_per_batch=0.005)
     )
 
-    assert [world, other] == [(0, 1), (0, 1)]
-    assert {"Num Epochs = 2", "Total optimization steps = 240"} <= lines
+    assert [main.rank_and_world_size, other.rank_and_world_size] == [(0, 1), (0, 1)]
+    assert {"Num Epochs = 2", "Total optimization steps = 240"} <= main.lines
     # The loss of a worker is its rank, and rank 1 takes most of the steps.
     own = [len((tmp_path / f"samples{rank}").read_text().splitlines()) for rank in range(2)]
-    assert logs[-1]["step"] == 240
-    assert logs[-1]["num_input_tokens_seen"] == 8 * sum(own)
-    assert total == pytest.approx(own[1] / sum(own), abs=0.05)
+    assert main.history[-1]["step"] == 240
+    assert main.history[-1]["num_input_tokens_seen"] == 8 * sum(own)
+    assert main.mean_loss == pytest.approx(own[1] / sum(own), abs=0.05)
 
 
 def test_a_single_worker_that_takes_the_steps_of_two_ranks_logs_the_mean_loss(workspace):
@@ -44,7 +45,7 @@ def test_a_single_worker_that_takes_the_steps_of_two_ranks_logs_the_mean_loss(wo
 
 
 def test_a_model_that_alternates_by_the_trainers_step_alternates_on_each_worker(workspace):
-    slow, fast = workspace.team(2).run(
+    slow, fast = workspace.team(2).run_each(
         alternate_with_trainer, Settings(follows=3), Settings(seconds_per_batch=0.005)
     )
 
@@ -61,22 +62,22 @@ def test_a_late_worker_of_lightning_starts_at_the_runs_epoch_with_the_layers_tha
     team.barrier.wait(TIMEOUT)
     team.start(1, fit_with_backbone, [])
 
-    (first, weight), warnings = team.result(0)
-    (late, same), _ = team.result(1)
-    assert (first, late, same) == ({0: False, 1: True, 2: True}, {2: True}, weight)
+    first, warnings = team.result(0)
+    late, _ = team.result(1)
+    assert first.is_trainable == {0: False, 1: True, 2: True}
+    assert late.is_trainable == {2: True}
+    assert late.weight == first.weight
     assert "No batch has come" not in warnings
 
 
 def test_a_rate_that_is_set_within_the_optimizers_closure_stays_set(workspace):
     # A worker that starts late would copy its peer's rate together with the model.
-    for steps, rate in workspace.team(2, settings="bootstrap: none\n").run(
-        fit_and_set_rate, None, None
-    ):
+    for steps, rate in workspace.team(2, settings="bootstrap: none\n").run(fit_and_set_rate):
         assert rate == pytest.approx(RATE * 0.99**steps, abs=5e-8)
 
 
 def test_rank_0_goes_first_although_it_arrives_last(workspace):
-    assert workspace.team(2).run(prepare_data, None, None) == [True, True]
+    assert workspace.team(2).run(prepare_data) == [True, True]
 
 
 def log_constant_loss(me, ddp_ranks):
@@ -107,6 +108,13 @@ def alternate_with_trainer(me, settings):
     return phases
 
 
+class Logged(NamedTuple):
+    rank_and_world_size: tuple
+    lines: set
+    history: list
+    mean_loss: float
+
+
 def log_with_trainer(me, settings):
     class Rank(Net):
         main_input_name = "number"
@@ -129,7 +137,7 @@ def log_with_trainer(me, settings):
         include_num_input_tokens_seen="all",
     )
     loss = trainer.train().training_loss
-    return (
+    return Logged(
         (trainer.args.process_index, trainer.args.world_size),
         lines,
         trainer.state.log_history,
@@ -137,11 +145,13 @@ def log_with_trainer(me, settings):
     )
 
 
-@heard
+class Backbone(NamedTuple):
+    is_trainable: dict  #: for each epoch in which this worker has trained
+    weight: float
+
+
+@returns_warnings
 def fit_with_backbone(me, events):
-    """Returns whether the backbone was trainable, for each epoch in which this worker has trained,
-    and its last weight.
-    """
     from lightning.pytorch.callbacks import BackboneFinetuning
 
     def training_step(self, batch):
@@ -158,10 +168,10 @@ def fit_with_backbone(me, events):
     type(module).configure_optimizers = lambda self: torch.optim.SGD(self.net.parameters(), RATE)
     trainer.fit_loop.max_epochs = 3
     trainer.fit(module, DataLoader(NUMBERS, 8))
-    return seen, module.backbone.weight.item()
+    return Backbone(seen, module.backbone.weight.item())
 
 
-def fit_and_set_rate(me, _):
+def fit_and_set_rate(me):
     def training_step(self, batch):
         trainer.optimizers[0].param_groups[0]["lr"] *= 0.99
         return self.net(**batch)["loss"]
@@ -174,7 +184,7 @@ def fit_and_set_rate(me, _):
     return module.net.batches, trainer.optimizers[0].param_groups[0]["lr"]
 
 
-def prepare_data(me, _):
+def prepare_data(me):
     dpwa.init()
     me.barrier.wait(TIMEOUT)
     # Without the rule, rank 1 would enter the block in this time.

@@ -16,11 +16,11 @@ import dpwa
 from tests.support import devices
 from tests.support.programs import island_rank
 from tests.support.programs.island_rank import EPOCHS, SAMPLES, Island
-from tests.support.skips import needs, needs_fsdp2
+from tests.support.skips import needs_fsdp2, needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 from tests.support.workspace import METHOD
 
-pytestmark = [needs(), needs_fsdp2]
+pytestmark = [needs_pytorch_2_6, needs_fsdp2]
 
 also_with_sparse_gossip = pytest.mark.parametrize(
     "method", [METHOD, pytest.param("sparse", marks=[pytest.mark.gpu, pytest.mark.slow])]
@@ -50,7 +50,8 @@ def test_an_island_is_weighted_by_its_number_of_ranks(islands):
     reports = islands.train(Island(2), Island(0), Island(1, is_sharded=True), together=20)
 
     islands.assert_one_model(reports, 4)
-    assert [round(report["factor"], 6) for report in reports] == [1.5, 1.5, 0.75, 0.75]
+    factors = [report["factor"] for report in reports]
+    assert factors == pytest.approx([1.5, 1.5, 0.75, 0.75], abs=5e-7)
     assert [report["path"] for report in reports] == ["out/final.pt", None, None, None]
 
 

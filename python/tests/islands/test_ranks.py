@@ -13,9 +13,9 @@ from torch.utils.data import DataLoader, DistributedSampler
 
 import dpwa
 from tests.support.programs import island_rank
-from tests.support.skips import needs, needs_fsdp2
+from tests.support.skips import needs_fsdp2, needs_pytorch_2_6
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 
 def _make_mistakes(_):

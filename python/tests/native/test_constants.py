@@ -6,7 +6,7 @@ import pytest
 
 from dpwa._native import library
 from tests.support.paths import REPOSITORY
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 
 
 @pytest.fixture(scope="module")
@@ -19,7 +19,7 @@ def test_the_names_of_running_statistics(csharp):
     assert set(re.findall(r'"(\w+)"', names)) == set(library.STATISTICS)
 
 
-@needs()
+@needs_pytorch_2_6
 def test_the_factor_at_which_a_linear_decay_ends_the_training(csharp):
     from dpwa._schedules.length import MAX_FINAL_FACTOR
 

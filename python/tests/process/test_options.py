@@ -1,8 +1,6 @@
 """The order of precedence of options: arguments, command line, environment, file."""
 
 import json
-import os
-import subprocess
 import sys
 
 import pytest
@@ -16,8 +14,7 @@ from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 from tests.support.clusters import cluster
 from tests.support.paths import PROGRAMS
 from tests.support.programs.lr_factors import factor_of_a_step
-from tests.support.skips import needs
-from tests.support.waiting import TIMEOUT
+from tests.support.skips import needs_pytorch_2_6
 
 pytestmark = pytest.mark.versions
 
@@ -28,7 +25,7 @@ def averaged_names(**options):
         return set(worker.core.exchanged)
 
 
-@needs()
+@needs_pytorch_2_6
 def test_the_environment_overrides_the_file_but_not_an_argument(monkeypatch):
     config = cluster(2, "lr_factor: 0.5\n")
     assert factor_of_a_step(config_file=config) == 0.5
@@ -37,20 +34,17 @@ def test_the_environment_overrides_the_file_but_not_an_argument(monkeypatch):
     assert factor_of_a_step(config_file=config, scale_lr=True) == 0.5
 
 
-@needs()
+@needs_pytorch_2_6
 @pytest.mark.slow
-def test_the_command_line_overrides_the_environment_and_a_file_but_not_an_argument(tmp_path):
+def test_the_command_line_overrides_the_environment_and_a_file_but_not_an_argument(
+    workspace, tmp_path
+):
     (tmp_path / "own.yaml").write_text(cluster(2, "lr_factor: 0.5\n"))
-    launch = [sys.executable, "-m", "dpwa", "run", "--workers", "1", "--lr-factor", "0.25"]
-    run = subprocess.run(
-        [*launch, "--no-pin", "--", sys.executable, PROGRAMS / "lr_factors.py"],
-        cwd=tmp_path,
-        env={**os.environ, "XDG_DATA_HOME": str(tmp_path), "DPWA_SCALE_LR": "0"},
-        capture_output=True,
-        text=True,
-        timeout=TIMEOUT,
+    program = [sys.executable, PROGRAMS / "lr_factors.py"]
+    run = workspace.dpwa_run(
+        "--workers", "1", "--lr-factor", "0.25", "--", *program, DPWA_SCALE_LR="0"
     )
-    assert json.dumps({"default": 0.25, "scale_lr=False": 1.0}) in run.stdout + run.stderr
+    assert json.dumps({"default": 0.25, "scale_lr=False": 1.0}) in run.stdout
 
 
 def test_the_adapter_selects_tensors_by_variables_unless_it_has_arguments(monkeypatch):
@@ -60,7 +54,7 @@ def test_the_adapter_selects_tensors_by_variables_unless_it_has_arguments(monkey
     assert averaged_names(exclude=[], include_frozen=False) == {"0.weight", "0.bias"}
 
 
-@needs()
+@needs_pytorch_2_6
 def test_join_divides_the_data_by_variables_unless_it_has_arguments(monkeypatch):
     def batches_per_epoch(**options):
         net = nn.Linear(1, 1)
@@ -79,7 +73,7 @@ def test_join_divides_the_data_by_variables_unless_it_has_arguments(monkeypatch)
     assert batches_per_epoch(ddp_ranks=3) == 4
 
 
-@needs()
+@needs_pytorch_2_6
 def test_an_integration_divides_the_accumulation_by_a_variable_unless_it_has_an_argument(
     monkeypatch,
 ):
@@ -94,7 +88,7 @@ def test_an_integration_divides_the_accumulation_by_a_variable_unless_it_has_an_
     assert split(divide_accumulation=True) == 2
 
 
-@needs()
+@needs_pytorch_2_6
 def test_none_keeps_the_default_of_an_integration(exit_stack):
     from dpwa._data import Feed
     from dpwa._integrations.session import Session

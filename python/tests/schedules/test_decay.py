@@ -9,13 +9,13 @@ from torch.optim.swa_utils import AveragedModel
 from torch.utils.data import DataLoader
 
 import dpwa
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 
-def keep_averages(me, _):
+def keep_averages(me):
     """Returns by how many steps the count of a moving average lags the recipe, and the count of one
     that is updated rarely.
     """
@@ -58,7 +58,7 @@ class Shadow:
         self.updates += bool(list(parameters))
 
 
-def pause_until_the_end(me, _):
+def pause_until_the_end(me):
     """Rank 0 pauses after ten steps, until its peer has read all samples.
 
     Returns the updates of the average.
@@ -70,7 +70,12 @@ def pause_until_the_end(me, _):
         net, optimizer, DataLoader(torch.rand(100, 1)), epochs=1, ema=average, method="sparse"
     )
     merge = loader.training.worker.final_merge
-    loader.training.worker.final_merge = lambda **options: me.event.set() or merge(**options)
+
+    def announce_and_merge(**options):
+        me.event.set()
+        return merge(**options)
+
+    loader.training.worker.final_merge = announce_and_merge
     for step, batch in enumerate(loader):
         if step < 10:
             me.barrier.wait(TIMEOUT)
@@ -84,15 +89,13 @@ def pause_until_the_end(me, _):
 
 
 def test_the_average_of_a_saver_that_has_paused_catches_up(workspace):
-    updates, _ = workspace.team(2, settings="bootstrap: none\n").run(
-        pause_until_the_end, None, None
-    )
+    updates, _ = workspace.team(2, settings="bootstrap: none\n").run(pause_until_the_end)
     assert updates > 70
 
 
 def test_a_moving_average_takes_an_update_for_each_step_of_the_recipe(workspace):
     for lag, rare_updates, is_patched in workspace.team(2, settings="bootstrap: none\n").run(
-        keep_averages, None, None
+        keep_averages
     ):
         assert lag <= 3
         assert rare_updates == 2

@@ -10,10 +10,13 @@ from torch.utils.data import DataLoader
 import dpwa
 from tests.support.logs import Warnings
 from tests.support.scripts import NUMBERS, begin, step
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 
-pytestmark = [pytest.mark.filterwarnings("ignore:Detected call of `lr_scheduler.step"), needs()]
+pytestmark = [
+    pytest.mark.filterwarnings("ignore:Detected call of `lr_scheduler.step"),
+    needs_pytorch_2_6,
+]
 
 EPOCHS = 5
 SCHEDULERS = {

@@ -11,9 +11,9 @@ import dpwa
 from dpwa._native import abi
 from dpwa._schedules.factor import StepRates
 from tests.support.clusters import cluster
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 
 def settings_in_step(optimizer):
@@ -118,24 +118,22 @@ def test_the_simulator_counts_only_the_workers_that_run():
 @pytest.mark.parametrize("method", ["sparse", "ad-psgd"])
 @pytest.mark.parametrize(("split", "config"), [(1, None), (1, "lr_factor: 1"), (2, None)])
 def test_the_weights_decay_as_in_one_process_whatever_the_factor(method, split, config):
-    def decay(method, split, config):
-        def create_worker(worker):
-            net = nn.ParameterList([torch.ones(4096)])
-            optimizer = torch.optim.AdamW(net.parameters(), 0.002, weight_decay=0.02)
-            worker.scale_lr(optimizer, ddp_ranks=split)
+    def create_worker(worker):
+        net = nn.ParameterList([torch.ones(4096)])
+        optimizer = torch.optim.AdamW(net.parameters(), 0.002, weight_decay=0.02)
+        worker.scale_lr(optimizer, ddp_ranks=split)
 
-            def step():
-                net[0].grad = torch.randn(4096)
-                optimizer.step()
+        def step():
+            net[0].grad = torch.randn(4096)
+            optimizer.step()
 
-            return net, step
+        return net, step
 
-        curves = dpwa.simulate(
-            create_worker, method, duration=800 * split / 4, step_time=1, points=1, config=config
-        )
-        return -math.log(curves[method].model[0].mean().item())
-
-    assert decay(method, split, config) / (800 * 0.002 * 0.02) == pytest.approx(1, abs=0.2)
+    curves = dpwa.simulate(
+        create_worker, method, duration=800 * split / 4, step_time=1, points=1, config=config
+    )
+    decay = -math.log(curves[method].model[0].mean().item())
+    assert decay / (800 * 0.002 * 0.02) == pytest.approx(1, abs=0.2)
 
 
 @pytest.mark.slow

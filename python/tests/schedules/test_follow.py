@@ -3,6 +3,7 @@
 import logging
 import re
 import types
+from typing import NamedTuple
 
 import pytest
 import torch
@@ -11,13 +12,13 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from tests.support.clusters import cluster
-from tests.support.logs import heard
+from tests.support.logs import returns_warnings
 from tests.support.scripts import NUMBERS, begin, step
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.training import RATE, Net, Settings
 from tests.support.waiting import TIMEOUT
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 
 class Countdown:
@@ -34,7 +35,7 @@ class Countdown:
 
 
 def test_each_kind_of_scheduler_ends_with_the_run_at_any_interval(workspace):
-    for rates in workspace.team(2).run(train_with_schedulers, None, None):
+    for rates in workspace.team(2).run(train_with_schedulers):
         for name, (middle, end) in rates.items():
             assert middle == pytest.approx(0.5, abs=0.1), name
             assert end == pytest.approx(0, abs=0.03), name
@@ -46,7 +47,7 @@ def test_a_late_worker_catches_up_and_has_whole_epochs(workspace):
     team.barrier.wait(TIMEOUT)
     team.start(1, train_for_epochs, [])
     team.result(0)
-    (epoch, rates), _ = team.result(1)
+    epoch, rates = team.result(1).result
 
     assert epoch == 3
     assert rates[0] > 0.01 * (1 - 480 / 960)
@@ -56,9 +57,9 @@ def test_a_late_worker_catches_up_and_has_whole_epochs(workspace):
 def test_a_worker_epochs_behind_warns_and_ends_with_the_shared_schedule_and_moving_average(
     workspace,
 ):
-    (ahead, _), (behind, warnings) = workspace.team(2).run(train_and_fall_behind, None, None)
+    (ahead, _), (behind, warnings) = workspace.team(2).run(train_and_fall_behind)
     assert behind == ahead
-    assert behind[0] == 8
+    assert behind.scheduler_epoch == 8
     assert "has fallen behind and skips to epoch" in warnings
 
 
@@ -88,7 +89,7 @@ def test_unsupported_schedules_get_an_error_or_a_warning(caplog):
     )
 
 
-def train_with_schedulers(me, _):
+def train_with_schedulers(me):
     """Returns the rate of each kind in the middle and at the end.
 
     Alone, the training would have 4 epochs of 60 steps.
@@ -153,7 +154,7 @@ def train_with_schedulers(me, _):
     }
 
 
-@heard
+@returns_warnings
 def train_for_epochs(me, events):
     net, optimizer = begin(me, starts_alone=bool(events), events=events)
     scheduler = torch.optim.lr_scheduler.LinearLR(optimizer, 1, 0, 960)
@@ -171,8 +172,13 @@ def train_for_epochs(me, events):
     return first, rates
 
 
-@heard
-def train_and_fall_behind(me, _):
+class End(NamedTuple):
+    scheduler_epoch: int
+    moving_average: list
+
+
+@returns_warnings
+def train_and_fall_behind(me):
     """w2 pauses after its first epoch, as in a long validation, until w1 is in epoch 5.
 
     Then w1 pauses until w2 has noticed.
@@ -210,7 +216,7 @@ def train_and_fall_behind(me, _):
                 optimizer.zero_grad()
                 while training.progress < 0.5:  # only a step brings news of the run
                     optimizer.step()
-    return followed.last_epoch, average.shadow_params[0].tolist()
+    return End(followed.last_epoch, average.shadow_params[0].tolist())
 
 
 @pytest.mark.versions

@@ -10,9 +10,9 @@ from torch.optim import lr_scheduler as lr
 
 from dpwa._schedules.follow import RunLength, Schedule
 from tests.support.logs import Warnings
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 STEPS = 192  # per worker
 

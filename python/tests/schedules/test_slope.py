@@ -16,7 +16,7 @@ from dpwa._native import abi
 from dpwa._schedules.factor import StepRates
 from dpwa._schedules.slope import SAMPLE_SIZE, SlopeProbe
 from tests.support.devices import DEVICE, GPU
-from tests.support.skips import needs, needs_simulated_gpu
+from tests.support.skips import needs_pytorch_2_6, needs_simulated_gpu
 from tests.support.waiting import TIMEOUT
 
 
@@ -96,7 +96,7 @@ class TestProbe:
         GPU.assert_no_races()
 
 
-@needs()
+@needs_pytorch_2_6
 class TestSteps:
     @pytest.mark.parametrize("has_closure", [False, True])
     def test_a_rise_of_any_group_drops_the_boost_in_that_very_step(self, has_closure):
@@ -179,7 +179,7 @@ def regress(rate, method, steps, config=None, repeats=1):
     return curves[method].merged.evaluation, statistics.median(factors)
 
 
-@needs()
+@needs_pytorch_2_6
 class TestLearning:
     def test_a_cautious_rate_learns_as_much_on_four_workers_as_in_one_process(self):
         alone, _ = regress(1e-3, "alone", steps=400)
@@ -232,7 +232,7 @@ def descend(me, options):
     return [round(1000 * factor, 3) for factor in factors], str(summary)
 
 
-@needs()
+@needs_pytorch_2_6
 class TestWorkers:
     @pytest.fixture
     def method(self):
@@ -240,12 +240,12 @@ class TestWorkers:
 
     def test_a_loop_raises_the_factor_to_its_limit_and_the_summary_says_so(self, workspace):
         options = dict(optimizer=torch.optim.Adam, size=200, epochs=1)
-        for factors, summary in workspace.team(2).run(descend, options, options):
+        for factors, summary in workspace.team(2).run(descend, options):
             assert max(factors) == 2.5
             assert re.search(r"learning rate × [12]\.\d on average", summary)
 
     def test_own_data_are_weighted_also_if_the_length_is_in_steps(self, workspace):
         options = dict(optimizer=torch.optim.SGD, steps=80, divide_data=False)
         sites = dict(options, size=9900), dict(options, size=100)
-        (large, _), (small, _) = workspace.team(2).run(descend, *sites)
+        (large, _), (small, _) = workspace.team(2).run_each(descend, *sites)
         assert large[59] > 10 * small[59]

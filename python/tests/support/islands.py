@@ -13,7 +13,6 @@ from tests.support.clusters import free_ports
 from tests.support.programs import island_rank
 from tests.support.programs.island_rank import BATCH, EPOCHS, SAMPLES
 from tests.support.teams import Team
-from tests.support.waiting import TIMEOUT
 from tests.support.workspace import Workspace
 
 
@@ -37,7 +36,7 @@ def _in_rank(me, function, argument, name, rank, ranks, port):
 class Islands(Workspace):
     """Starts workers that are process groups, with gloo and a process for each rank."""
 
-    def run_ranks(self, function, *workers):
+    def run_ranks(self, function, *workers, may_die=False):
         """Returns the result of a function in each rank.
 
         A worker is its number of ranks, and the function's argument.
@@ -52,10 +51,7 @@ class Islands(Workspace):
         team = Team(self.exit_stack, self.folder, self.configure(len(workers)), len(ranks))
         for number, arguments in enumerate(ranks):
             team.start(number, _in_rank, *arguments)
-        results = [team.result(number) for number in range(len(ranks))]
-        for process in team.processes.values():
-            process.join(TIMEOUT)
-        return results
+        return team.results(may_die=range(len(ranks)) if may_die else ())
 
     def train(self, *workers, **common):
         """Returns the reports of all ranks."""
@@ -67,6 +63,7 @@ class Islands(Workspace):
                 (one.ranks, dataclasses.replace(one, workers=len(workers), **common))
                 for one in workers
             ),
+            may_die="save_at" in common,  # all ranks exit after the checkpoint
         )
         return self.reports()
 

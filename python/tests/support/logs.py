@@ -2,6 +2,7 @@
 
 import functools
 import logging
+from typing import NamedTuple
 
 
 def line_of(record):
@@ -37,16 +38,20 @@ class Warnings(logging.Handler):
             self.lines.append(line)
 
 
-def heard(function):
-    """Lets a worker's function return its result, and the text of its warnings."""
+class ResultWithWarnings(NamedTuple):
+    result: object
+    warnings: str  #: one in each line
+
+
+def returns_warnings(function):
+    """Makes a worker's function return its result together with its warnings."""
 
     @functools.wraps(function)
-    def call(me, argument):
-        lines = []
+    def call(me, *arguments):
         handler = logging.Handler(logging.WARNING)
-        handler.emit = lambda record: lines.append(line_of(record))
+        handler.emit = lambda record: me.warnings.append(line_of(record))
         logging.getLogger("dpwa").addHandler(handler)
-        me.warnings = lines
-        return function(me, argument), "\n".join(lines)
+        result = function(me, *arguments)
+        return ResultWithWarnings(result, "\n".join(me.warnings))
 
     return call

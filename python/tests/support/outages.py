@@ -64,7 +64,7 @@ class Outages(Workspace):
                 pytest.fail(
                     (
                         process.exitcode,
-                        team.result(rank),
+                        team.result(rank, may_die=True),
                         [path.read_text() for path in self.folder.rglob("output?")],
                     )
                 )

@@ -85,12 +85,17 @@ def module_of(me, package="lightning.pytorch", **settings):
 
 
 def callback(**events):
+    """Returns a ``TrainerCallback`` that calls ``action(args, state, control)`` at each event."""
     from transformers import TrainerCallback
 
-    methods = {
-        name: lambda _, args, state, control, act=act, **__: (act(args, state, control), control)[1]
-        for name, act in events.items()
-    }
+    def method_for(action):
+        def method(self, args, state, control, **_):
+            action(args, state, control)
+            return control
+
+        return method
+
+    methods = {name: method_for(action) for name, action in events.items()}
     return type("Events", (TrainerCallback,), methods)()
 
 

@@ -23,6 +23,8 @@ def needs(*packages):
     )
 
 
+needs_pytorch_2_6 = needs()
+
 needs_fsdp2 = pytest.mark.skipif(torch.__version__ < (2, 6), reason="this PyTorch has no FSDP2")
 
 needs_bitsandbytes = pytest.mark.skipif(

@@ -8,6 +8,7 @@ import sys
 import time
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 import torch
 from torch import nn
@@ -89,14 +90,20 @@ class Net(nn.Module):
         return taken >= min(follows * (self.batches - 1), 240 * follows // (follows + 1) - 5)
 
 
+class Trained(NamedTuple):
+    summary: object
+    weights: list  #: after the final merge
+    last_rate: float  #: as a fraction of the first learning rate
+
+
 def train(me, settings):
-    """Returns the summary, the final weights, and the last learning rate as a part of the first."""
+    """Trains in the framework of the settings, and saves the final model."""
     devices.keep_one_gpu(me.rank)
     dpwa.init()
     net = Net(me, settings)
     data = [{"number": number} for number in settings.samples]
     training, optimizer = globals()[f"_with_{settings.framework}"](net, data, settings)
-    return (
+    return Trained(
         training.finish().summary,
         net.layer.weight.tolist(),
         optimizer.param_groups[0]["lr"] / RATE,

@@ -70,6 +70,11 @@ class Workspace:
             config = {}
         return Team(self.exit_stack, self.folder, config, workers)
 
+    def run_with_handover(self, function, *arguments):
+        """Runs two workers, of which w1 dies (see handover.py). Returns the result of w2."""
+        _, successor = self.team(2).run(function, *arguments, may_die=[0])
+        return successor
+
     def samples(self, rank="*"):
         """Returns how often the programs have trained on each sample."""
         return collections.Counter(
@@ -85,13 +90,14 @@ class Workspace:
     def assert_complete(self, results, framework="loop", count=960):
         """The data were read, the schedule has ended, and all workers have the saved model."""
         self.assert_read(count)
-        self.assert_saved(results[0][1], framework)
-        for summary, weights, rate in results:
+        final_weights = results[0].weights
+        self.assert_saved(final_weights, framework)
+        for summary, weights, last_rate in results:
             assert summary.outcome == "completed", summary
             assert summary.samples_read == 2 * count, summary
             assert summary.samples_unread == 0, summary
-            assert weights == results[0][1]
-            assert rate < 0.05
+            assert weights == final_weights
+            assert last_rate < 0.05
 
     def assert_saved(self, weights, framework):
         """There is one output folder.

@@ -11,9 +11,9 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from tests.support.paths import REPOSITORY
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 COLLECTION = REPOSITORY / "tests" / "compatibility"
 BEFORE_SCHEMA = COLLECTION / "protocol-28"

@@ -18,11 +18,11 @@ from tests.support.adapters import synchronous
 from tests.support.clusters import cluster
 from tests.support.devices import DEVICE, GPU
 from tests.support.logs import Warnings
-from tests.support.skips import needs, needs_gpu
+from tests.support.skips import needs_gpu, needs_pytorch_2_6
 from tests.support.teams import Team
 from tests.support.waiting import TIMEOUT
 
-pytestmark = [pytest.mark.gpu, needs(), needs_gpu]
+pytestmark = [pytest.mark.gpu, needs_pytorch_2_6, needs_gpu]
 
 SETTINGS = "timeout_ms: 60000\npolicies: {outlier_filter: false}\n"
 

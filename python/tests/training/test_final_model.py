@@ -4,20 +4,27 @@ and the next training.
 
 import os
 import signal
+from typing import NamedTuple
 
 import pytest
 import torch
 
 from tests.support.final_model import fit, new_net, weights_of
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 from tests.support.training import Settings, train
 from tests.support.waiting import TIMEOUT
 from tests.support.workspace import SPARSE_WITH_SAVER
 
-pytestmark = [pytest.mark.gpu, needs()]
+pytestmark = [pytest.mark.gpu, needs_pytorch_2_6]
 
 
-def die_while_saving(me, _):
+class Survivor(NamedTuple):
+    own_weights: list  #: before the model is saved
+    had_final_model: bool
+    has_final_model: bool
+
+
+def die_while_saving(me):
     def write(path):
         if me.rank == 0:
             os.kill(os.getpid(), signal.SIGKILL)
@@ -29,15 +36,20 @@ def die_while_saving(me, _):
     had_model = result.has_final_model
     me.barrier.wait(TIMEOUT)
     result.save("model.pt", write)
-    return own, had_model, result.has_final_model
+    return Survivor(own, had_model, result.has_final_model)
 
 
-def train_twice(me, _):
+class Weights(NamedTuple):
+    after_first_training: list
+    after_second_training: list
+
+
+def train_twice(me):
     net = new_net()
     fit(me, net, 0.01).save("model.pt", lambda path: torch.save(weights_of(net), path))
     own = weights_of(net).tolist()
     fit(me, net, 0, steps=5)
-    return own, weights_of(net).tolist()
+    return Weights(own, weights_of(net).tolist())
 
 
 @pytest.fixture
@@ -49,30 +61,29 @@ def method():
 def test_the_next_worker_computes_the_final_model_if_the_saver_dies_while_it_writes(
     workspace, tmp_path
 ):
-    _, (second, *flags), (third, *_) = workspace.team(3).run(die_while_saving, 0, 0, 0)
+    _, second, third = workspace.team(3).run(die_while_saving, may_die=[0])
 
-    assert flags == [False, True]
+    assert (second.had_final_model, second.has_final_model) == (False, True)
     saved = torch.load(tmp_path / "model.pt")
-    second = torch.tensor(second)
-    third = torch.tensor(third)
-    assert saved.dist(third) < second.dist(third)
+    weights_of_third = torch.tensor(third.own_weights)
+    assert saved.dist(weights_of_third) < torch.tensor(second.own_weights).dist(weights_of_third)
 
 
 def test_a_second_training_starts_from_the_saved_weights(workspace, tmp_path):
-    (first, again), (own, copied) = workspace.team(2).run(train_twice, 0, 0)
+    saver, other = workspace.team(2).run(train_twice)
 
-    assert [first, again, copied] == [torch.load(tmp_path / "model.pt").tolist()] * 3
-    assert own != first
+    saved = torch.load(tmp_path / "model.pt").tolist()
+    assert saver.after_first_training == saved
+    assert saver.after_second_training == saved
+    assert other.after_first_training != saved
+    assert other.after_second_training == saved
 
 
 @needs("transformers", "accelerate")
 def test_the_trainer_resumes_from_the_saved_weights(workspace):
+    saver, _ = workspace.team(2).run(train, Settings("trainer"))
+    workspace.assert_saved(saver.weights, "trainer")
 
-    (_, saved, _), _ = workspace.team(2).run(train, *[Settings("trainer")] * 2)
-    workspace.assert_saved(saved, "trainer")
+    resumed = workspace.team(2).run(train, Settings("trainer", resumes=True, starts_alone=True))
 
-    resumed = workspace.team(2).run(
-        train, *[Settings("trainer", resumes=True, starts_alone=True)] * 2
-    )
-
-    assert [weights for _, weights, _ in resumed] == [saved] * 2
+    assert [one.weights for one in resumed] == [saver.weights] * 2

@@ -15,7 +15,7 @@ from torch.utils.data import DataLoader
 import dpwa
 from tests.support.paths import PROGRAMS
 from tests.support.programs import lora
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.versions
@@ -123,7 +123,7 @@ def rates_of(optimizer):
     }
 
 
-@needs()
+@needs_pytorch_2_6
 class TestInitialRates:
     def test_the_groups_of_a_fresh_adagrad_are_compared(self):
         optimizer = torch.optim.Adagrad([{"params": nn.Linear(1, 1).parameters(), "lr": 0.5}])
@@ -163,7 +163,7 @@ def train_pair(outages, second, has_token):
     """Trains the usual program as w1 and a changed one as w2."""
 
     team = outages.relay(outages.folder, keeps=False) if has_token else outages.team(2)
-    return team.run(train, {}, second)
+    return team.run_each(train, {}, second)
 
 
 def assert_refused(outages, second, difference, has_token=False):

@@ -1,6 +1,7 @@
 """Optimizers that are not PyTorch's, and the other means of docs/guides/trainers.md."""
 
 import time
+from typing import NamedTuple
 
 import pytest
 import torch
@@ -9,9 +10,9 @@ from torch.utils.data import DataLoader, Dataset, TensorDataset
 
 import dpwa
 from tests.support.guides import from_guide
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 SAMPLES = 480
 EPOCHS = 2
 
@@ -48,12 +49,19 @@ def line():
     return TensorDataset(inputs, inputs.sum(1, keepdim=True))
 
 
-def train_as_in_guide(me, _):
+def train_as_in_guide(me):
     dpwa.init()
     model = Counted(me)
     result = from_guide("fit")(model, Descent(), line(), EPOCHS)
     result.save("model.pt", lambda path: torch.save(model.state_dict(), path))
     return result.summary.outcome, model.weight.tolist()
+
+
+class AdamSettings(NamedTuple):
+    learning_rate: float
+    weight_decay: float
+    beta1: float
+    beta2: float
 
 
 def settings_in_steps(me, is_foreign):
@@ -68,11 +76,11 @@ def settings_in_steps(me, is_foreign):
     def marked_step():
         with training.step() as factors:
             rate = 0.05 * factors.learning_rate
-            seen.append([rate, 0.01 * factors.weight_decay, *factors.betas(0.9, 0.999)])
+            seen.append(AdamSettings(rate, 0.01 * factors.weight_decay, *factors.betas(0.9, 0.999)))
 
     def note_settings(*_):
         group = optimizer.param_groups[0]
-        seen.append([group["lr"], group["weight_decay"], *group["betas"]])
+        seen.append(AdamSettings(group["lr"], group["weight_decay"], *group["betas"]))
 
     if not is_foreign:
         optimizer.register_step_pre_hook(note_settings)
@@ -81,7 +89,7 @@ def settings_in_steps(me, is_foreign):
         step()
     # The factors count the workers that train, so this one must have heard from the other.
     me.barrier.wait()
-    while not training.done and (not seen or seen[-1][0] < 0.07):
+    while not training.done and (not seen or seen[-1].learning_rate < 0.07):
         time.sleep(0.02)
         step()
     me.barrier.wait()
@@ -110,7 +118,7 @@ class TestWorkers:
     def test_the_first_example_of_the_guide_shares_the_samples_and_saves_one_model(
         self, workspace, tmp_path
     ):
-        results = workspace.team(2).run(train_as_in_guide, None, None)
+        results = workspace.team(2).run(train_as_in_guide)
         workspace.assert_read(SAMPLES, EPOCHS)
         assert workspace.samples(0)
         assert workspace.samples(1)
@@ -119,15 +127,14 @@ class TestWorkers:
 
     @pytest.mark.parametrize("method", ["sparse"])
     def test_the_factors_are_those_that_an_optimizer_of_pytorch_gets(self, workspace):
-
-        hooked, _ = workspace.team(2).run(settings_in_steps, False, False)
-        marked, _ = workspace.team(2).run(settings_in_steps, True, True)
+        hooked, _ = workspace.team(2).run(settings_in_steps, False)
+        marked, _ = workspace.team(2).run(settings_in_steps, True)
         torch.testing.assert_close(marked, hooked)
         for value, own in zip(marked, (0.05, 0.01, 0.9, 0.999)):
             assert value != own
 
     def test_a_worker_with_another_learning_rate_is_rejected(self, workspace):
-        _, error = workspace.team(2).run(join_with_rate, 0.01, 0.33)
+        _, error = workspace.team(2).run_each(join_with_rate, 0.01, 0.33)
         assert "initial learning rate" in error
 
 

@@ -12,9 +12,9 @@ from torch.utils.data import DataLoader
 import dpwa
 from tests.support.clusters import cluster
 from tests.support.logs import Warnings
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 
 def train(joins, epochs=3, first=0, saved=None, stop_after=None):

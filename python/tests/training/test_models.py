@@ -9,21 +9,21 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from tests.support.scripts import NUMBERS, begin, step
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 
 @pytest.mark.parametrize("kind", ["module", "list"])
 def test_moving_averages_passed_as_ema_are_merged(workspace, kind):
-    (first, model), (second, _) = workspace.team(2).run(train_with_average, kind, kind)
+    (first, model), (second, _) = workspace.team(2).run(train_with_average, kind)
     assert second == first
     assert model != first
 
 
 def test_a_late_worker_continues_the_moving_average_that_it_has_copied(workspace):
-    first, late = workspace.team(2).run(copy_average, None, None)
+    first, late = workspace.team(2).run(copy_average)
     assert late == first
 
 
@@ -31,12 +31,12 @@ def test_a_late_worker_continues_the_moving_average_that_it_has_copied(workspace
 def test_a_moving_average_or_an_optimizer_that_only_one_worker_has_does_not_split_the_run(
     workspace, kind
 ):
-    first, second = workspace.team(2).run(train_unlike_the_peer, kind, None)
+    first, second = workspace.team(2).run_each(train_unlike_the_peer, kind, None)
     assert second == (first[0], 2)
 
 
 def test_both_models_of_a_gan_are_merged(workspace):
-    first, second = workspace.team(2).run(train_gan, None, None)
+    first, second = workspace.team(2).run(train_gan)
     assert second == first
 
 
@@ -54,7 +54,7 @@ def train_with_average(me, kind):
     return averages[0].tolist(), net.layer.weight.tolist()
 
 
-def copy_average(me, _):
+def copy_average(me):
     """Returns the average after an update that both workers make from the first one's state."""
     net = nn.Linear(1, 1)
     optimizer = torch.optim.SGD(net.parameters(), 0.01)
@@ -89,7 +89,7 @@ def train_unlike_the_peer(me, kind):
     return net.layer.weight.tolist(), sum(share.steps > 0 for share in shares)
 
 
-def train_gan(me, _):
+def train_gan(me):
     critic = nn.Linear(1, 1)
     generator = nn.Linear(1, 1)
     optimizers = [torch.optim.SGD(one.parameters(), 0.01) for one in (generator, critic)]

@@ -13,11 +13,29 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from dpwa._data.hashes import fields_of
-from tests.support.logs import heard
-from tests.support.skips import needs
+from tests.support.logs import returns_warnings
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT, until
 
-pytestmark = [pytest.mark.versions, needs()]
+pytestmark = [pytest.mark.versions, needs_pytorch_2_6]
+
+
+WARNING_OF_A_DIFFERENCE = "(?:ContinuesOtherExperiment|PeerHasOtherSettings|DividesOtherData).*"
+
+#: How a newcomer differs, and its error or warnings. They are no parameters, because all cases
+#: share one relay and one running worker.
+VERDICTS = [
+    ({"seed": 2}, "refused.*its frozen weights \\(base.weight.*--run NAME.*--continue-anyway"),
+    ({"lr": 0.02}, "refused.*its learning rate \\(0.02 instead of 0.01"),
+    ({"weight_decay": 0.1, "batch": 4}, "refused.*its weight decay"),
+    ({"lr": 0.02, "batch": 16}, "^PeerHasOtherSettings.*its learning rate"),
+    ({"seed": 2, "resumes": True}, "refused.*its frozen weights"),
+    ({"batch": 4, "dtype": torch.bfloat16, "folder": "/mnt/b"}, "^$"),
+    ({"levels": 127}, "^$"),
+    ({"levels": 7}, "^$"),
+    ({"folder": "/mnt/b"}, "^$"),
+    ({"shift": 1}, "^DividesOtherData.*chat template.*PYTHONHASHSEED"),
+]
 
 
 def test_a_newcomer_is_refused_by_name_unless_only_its_machine_or_its_data_differ(
@@ -26,30 +44,10 @@ def test_a_newcomer_is_refused_by_name_unless_only_its_machine_or_its_data_diffe
     team = outages.relay(tmp_path)
     team.start(0, enter, {"stays": True})
     outages.await_workers(team, (tmp_path / "trained").exists)
-    for change, verdict in [
-        ({"seed": 2}, "refused.*its frozen weights \\(base.weight.*--run NAME.*--continue-anyway"),
-        ({"lr": 0.02}, "refused.*its learning rate \\(0.02 instead of 0.01"),
-        ({"weight_decay": 0.1, "batch": 4}, "refused.*its weight decay"),
-        ({"lr": 0.02, "batch": 16}, "^PeerHasOtherSettings.*its learning rate"),
-        ({"seed": 2, "resumes": True}, "refused.*its frozen weights"),
-        ({"batch": 4, "dtype": torch.bfloat16, "folder": "/mnt/b"}, "^$"),
-        ({"levels": 127}, "^$"),
-        ({"levels": 7}, "^$"),
-        ({"folder": "/mnt/b"}, "^$"),
-        ({"shift": 1}, "^DividesOtherData.*chat template.*PYTHONHASHSEED"),
-    ]:
-        team.start(1, enter, change)
-        error, warnings = team.result(1)
-        team.processes[1].join(TIMEOUT)
-        assert re.search(
-            verdict,
-            error
-            or "".join(
-                re.findall(
-                    "(?:ContinuesOtherExperiment|PeerHasOtherSettings|DividesOtherData).*", warnings
-                )
-            ),
-        )
+    for change, expected in VERDICTS:
+        error, warnings = team.run_one(1, enter, change)
+        verdict = error or "".join(re.findall(WARNING_OF_A_DIFFERENCE, warnings))
+        assert re.search(expected, verdict), f"a newcomer with {change}"
     assert team.processes[0].is_alive()
 
 
@@ -73,7 +71,7 @@ def test_samples_with_other_numbers_of_tokens_have_the_same_fields_and_so_are_co
     assert long != short
 
 
-@heard
+@returns_warnings
 def enter(me, change):
     class Augmented(list):
         def __getitem__(self, number):

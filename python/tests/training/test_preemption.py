@@ -12,10 +12,10 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 SAMPLES = 1200
 PREEMPTED_AT = 71

@@ -15,7 +15,7 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from dpwa._training.rollback import state_in
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 
 STEPS = 120
@@ -110,7 +110,7 @@ def with_loop(net, checkpoint):
     loader.finish()
 
 
-@needs()
+@needs_pytorch_2_6
 class TestStateInFile:
     def test_the_engines_state_is_found_without_unpickling(self, tmp_path):
         net = Net(hangs=False)
@@ -135,10 +135,7 @@ def lose_run(outages, program):
 
 
 def resume(team, program, checkpoint):
-    team.start(0, train, program, checkpoint)
-    outcome = team.result(0)
-    team.processes[0].join(TIMEOUT)
-    return outcome
+    return team.run_one(0, train, program, checkpoint)
 
 
 def check_rollback(outages, program, older, part_of_newer):

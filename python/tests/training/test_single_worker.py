@@ -13,9 +13,9 @@ from torch.utils.data import DataLoader
 
 import dpwa
 from tests.support.logs import Warnings
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 
 @pytest.fixture
@@ -162,18 +162,16 @@ def test_a_distributed_checkpoint_resumes_the_run_from_the_optimizers_state(net,
     )
 
     options = StateDictOptions(flatten_optimizer_state_dict=is_flat)
-    folder = tmp_path / str(is_flat)
     optimizer = torch.optim.AdamW(net.parameters())
     with dpwa.Training(net, optimizer, 100):
         take_steps(net, optimizer, 30)
-        dcp.save(get_optimizer_state_dict(net, optimizer, options=options), checkpoint_id=folder)
+        dcp.save(get_optimizer_state_dict(net, optimizer, options=options), checkpoint_id=tmp_path)
 
     net.zero_grad()
     optimizer = torch.optim.AdamW(net.parameters())
     with dpwa.Training(net, optimizer, 100) as training:
-        dcp.load(
-            state := get_optimizer_state_dict(net, optimizer, options=options), checkpoint_id=folder
-        )
+        state = get_optimizer_state_dict(net, optimizer, options=options)
+        dcp.load(state, checkpoint_id=tmp_path)
         set_optimizer_state_dict(net, optimizer, state, options=options)
         assert training.clock == 30
 
@@ -273,9 +271,9 @@ def test_the_optimizer_of_a_finished_run_begins_a_new_one(net, optimizer):
 @pytest.mark.parametrize(
     ("interval", "is_called"),
     [
-        ("step", lambda step, _: step and step > 5),
-        ("step", lambda step, _: step and step % 3 == 0),
-        ("epoch", lambda _, epoch: epoch and epoch > 1),
+        pytest.param("step", lambda step: step > 5, id="after 5 steps"),
+        pytest.param("step", lambda step: step % 3 == 0, id="every third step"),
+        pytest.param("epoch", lambda epoch: epoch > 1, id="from the third epoch"),
     ],
 )
 def test_schedulers_that_begin_late_or_skip_steps_have_the_rates_of_plain_pytorch(
@@ -286,17 +284,18 @@ def test_schedulers_that_begin_late_or_skip_steps_have_the_rates_of_plain_pytorc
         loader = DataLoader(torch.ones(40, 1), 4)
         seen = []
         scheduler = torch.optim.lr_scheduler.ExponentialLR(optimizer, 0.9)
-        loader = (
-            dpwa.join(net, optimizer, loader, 4, scheduler=scheduler, scheduler_interval=interval)
-            if joins
-            else loader
-        )
+        if joins:
+            loader = dpwa.join(
+                net, optimizer, loader, 4, scheduler=scheduler, scheduler_interval=interval
+            )
         for epoch in range(4):
             for _ in loader:
                 seen.append(optimizer.param_groups[0]["lr"])
                 optimizer.step()
-                is_called(len(seen), None) and scheduler.step()
-            is_called(None, epoch) and scheduler.step()
+                if interval == "step" and is_called(len(seen)):
+                    scheduler.step()
+            if interval == "epoch" and is_called(epoch):
+                scheduler.step()
         return seen
 
     with Warnings():
@@ -317,7 +316,8 @@ def test_accumulation_that_is_not_declared_is_rejected(net, optimizer):
         loader = dpwa.join(net, optimizer, DataLoader(range(99)), epochs=1)
         with loader.training:
             for count, _ in enumerate(loader, 1):
-                take_steps(net, optimizer, count % 3 == 0)
+                if count % 3 == 0:
+                    take_steps(net, optimizer)
 
     with pytest.raises(ValueError, match="Pass accumulation=3"):
         train()

@@ -11,9 +11,9 @@ from torch.utils.data import DataLoader
 import dpwa
 from tests.support.clusters import DEFAULT, cluster
 from tests.support.logs import Warnings
-from tests.support.skips import needs
+from tests.support.skips import needs, needs_pytorch_2_6
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 # Each word is an iteration of a GAN, and each letter a step of its generator or its critic. A bar
 # is the end of a step of the training.

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.skips import needs
+from tests.support.skips import needs_pytorch_2_6
 
-pytestmark = needs()
+pytestmark = needs_pytorch_2_6
 
 CONDITIONS = {
     "multiple": lambda step: step % 50 == 0,

@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.versions, needs("lightning")]
 
 @pytest.mark.slow
 def test_fabric_shards_the_loader_and_only_the_main_process_saves_and_prints(workspace, tmp_path):
-    (first, weights), (second, same) = workspace.team(2).run(with_fabric, None, None)
+    (first, weights), (second, same) = workspace.team(2).run(with_fabric)
 
     assert [first, second] == [(0, 1, True), (0, 1, False)]
     workspace.assert_read()
@@ -27,7 +27,7 @@ def test_fabric_shards_the_loader_and_only_the_main_process_saves_and_prints(wor
     ]
 
 
-def with_fabric(me, _):
+def with_fabric(me):
     import lightning
 
     dpwa.init()

@@ -17,7 +17,7 @@ from dpwa._native import abi, received
 from dpwa._worker.core import WorkerCore
 from tests.support.handover import in_turn, take_over
 from tests.support.hostile import claim, record_with
-from tests.support.logs import heard
+from tests.support.logs import returns_warnings
 from tests.support.scripts import NUMBERS, module_of
 from tests.support.skips import needs
 
@@ -28,7 +28,7 @@ def test_a_peer_cannot_name_a_file_outside_the_folder_or_of_another_run(hostile_
     hostile_run.plant("thesis/text", "pc/train.py", "pc/pretrained.ckpt", "pc/step=7.ckpt")
     hostile_run.plant("pc/last.ckpt")
     (tmp_path / "pc/step=8.ckpt").symlink_to("../thesis/text")
-    _, (best, _) = hostile_run.team(2).run(fit, ".", ".")
+    best = hostile_run.run_with_handover(fit, ".").result
     hostile_run.assert_unharmed()
     assert Path(best) == tmp_path / "pc/step=120.ckpt"
 
@@ -38,21 +38,21 @@ def test_a_peer_cannot_choose_the_version_of_an_earlier_run_whose_files_would_be
     hostile_run, tmp_path
 ):
     hostile_run.plant("pc/lightning_logs/version_0/checkpoints/last.ckpt")
-    hostile_run.team(2).run(fit_without_version_counter, None, None)
+    hostile_run.run_with_handover(fit_without_version_counter)
     hostile_run.assert_unharmed()
     assert (tmp_path / "pc/lightning_logs/version_1/checkpoints/last.ckpt").exists()
 
 
 @pytest.mark.slow
 def test_a_malformed_record_is_ignored_with_one_warning(hostile_run, tmp_path):
-    _, (_, warnings) = hostile_run.team(2).run(fit_after_malformed_record, None, None)
+    warnings = hostile_run.run_with_handover(fit_after_malformed_record).warnings
     assert warnings.count("'../thesis' is not a relative name") == 1
     assert (tmp_path / "out/step=120.ckpt").exists()
 
 
 @pytest.mark.slow
 def test_a_full_record_does_not_crash_the_successor(hostile_run, tmp_path):
-    _, (_, warnings) = hostile_run.team(2).run(fit_after_full_record, None, None)
+    warnings = hostile_run.run_with_handover(fit_after_full_record).warnings
     assert warnings.count("it is too long") == 1
     assert (tmp_path / "out/last.ckpt").exists()
 
@@ -60,7 +60,7 @@ def test_a_full_record_does_not_crash_the_successor(hostile_run, tmp_path):
 @pytest.mark.slow
 def test_a_peer_cannot_choose_the_step_in_a_file_name(hostile_run):
     hostile_run.plant("pc/step=99999.ckpt")
-    hostile_run.team(2).run(fit_after_false_step, None, None)
+    hostile_run.run_with_handover(fit_after_false_step)
     hostile_run.assert_unharmed()
 
 
@@ -72,7 +72,7 @@ def test_a_subclass_of_the_csv_logger_keeps_the_file_of_the_version_that_a_peer_
     earlier.parent.mkdir(parents=True)
     earlier.write_text("earlier\n0.125\n")
     for protocol in ("", "local://"):
-        hostile_run.team(2).run(fit_with_own_logger, protocol, protocol)
+        hostile_run.run_with_handover(fit_with_own_logger, protocol)
         assert "0.125" in earlier.read_text()
         shutil.rmtree(tmp_path / "rented/lightning_logs")
 
@@ -81,42 +81,42 @@ def test_a_subclass_of_the_csv_logger_keeps_the_file_of_the_version_that_a_peer_
 def test_a_folder_that_begins_with_a_tilde_is_protected_too(hostile_run):
     folder = "home/lightning_logs/version_0/checkpoints"
     hostile_run.plant(f"{folder}/step=5000.ckpt", f"{folder}/last.ckpt")
-    hostile_run.team(2).run(fit_in_home, None, None)
+    hostile_run.run_with_handover(fit_in_home)
     hostile_run.assert_unharmed()
 
 
 @pytest.mark.slow
 def test_a_peer_cannot_name_a_checkpoint_that_another_job_writes_later(hostile_run, tmp_path):
     (tmp_path / "pc/out").mkdir(parents=True)
-    hostile_run.team(2).run(fit_beside_another_job, None, None)
+    hostile_run.run_with_handover(fit_beside_another_job)
     assert {*os.listdir(tmp_path / "pc/out")} == {"step=120.ckpt", "step=5000.ckpt"}
 
 
 @pytest.mark.slow
 def test_a_long_ranking_does_not_end_the_rotation(hostile_run, tmp_path):
     (tmp_path / "pc").mkdir()
-    hostile_run.team(2).run(fit_after_long_ranking, None, None)
+    hostile_run.run_with_handover(fit_after_long_ranking)
     assert os.listdir(tmp_path / "pc/out") == ["step=120.ckpt"]
 
 
 @pytest.mark.slow
 def test_a_peer_cannot_overrule_the_folder_that_the_program_has_chosen(hostile_run, tmp_path):
     (tmp_path / "pc").mkdir()
-    _, folder = hostile_run.team(2).run(fit_with_chosen_folder, 7, 3)
+    _, folder = hostile_run.team(2).run_each(fit_with_chosen_folder, 7, 3, may_die=[0])
     assert Path(folder) == tmp_path / "pc/lightning_logs/version_3/best"
 
 
 @pytest.mark.slow
 def test_a_peer_cannot_overrule_the_version_that_the_program_has_chosen(hostile_run, tmp_path):
     (tmp_path / "pc").mkdir()
-    hostile_run.team(2).run(fit_with_version, 7, 3)
+    hostile_run.team(2).run_each(fit_with_version, 7, 3, may_die=[0])
     assert os.listdir(tmp_path / "pc/lightning_logs") == ["version_3"]
 
 
 @pytest.mark.slow
 def test_a_metric_that_is_no_tensor_does_not_crash_the_successor(hostile_run, tmp_path):
     (tmp_path / "pc").mkdir()
-    hostile_run.team(2).run(fit_after_plain_metric, None, None)
+    hostile_run.run_with_handover(fit_after_plain_metric)
     assert os.listdir(tmp_path / "pc/out")
 
 
@@ -124,7 +124,7 @@ def test_a_metric_that_is_no_tensor_does_not_crash_the_successor(hostile_run, tm
 def test_without_the_version_counter_a_metric_of_a_peer_can_name_an_earlier_checkpoint(hostile_run):
     """This is a limitation that SECURITY.md documents."""
     hostile_run.plant("pc/out/val=0.5.ckpt")
-    hostile_run.team(2).run(fit_with_metric_in_name, None, None)
+    hostile_run.run_with_handover(fit_with_metric_in_name)
     ((path, content),) = hostile_run.planted.items()
     assert path.read_bytes() != content
 
@@ -136,7 +136,7 @@ def test_a_peer_that_knows_the_stamp_of_an_earlier_checkpoint_can_have_it_delete
     """This is a limitation that SECURITY.md documents."""
     hostile_run.plant("pc/out/step=7.ckpt")
     stamp = files.stamp_of(str(tmp_path / "pc/out/step=7.ckpt"))
-    hostile_run.team(2).run(fit_after_known_stamp, stamp, stamp)
+    hostile_run.run_with_handover(fit_after_known_stamp, stamp)
     assert os.listdir(tmp_path / "pc/out") == ["step=120.ckpt"]
 
 
@@ -153,7 +153,7 @@ def test_whoever_can_write_to_a_shared_folder_can_run_code_through_its_pickles(
 @pytest.mark.slow
 def test_the_rotation_continues_in_a_bucket_that_this_worker_has_configured(hostile_run, tmp_path):
     hostile_run.plant("pc/train.py", "bucket/step=7.ckpt")
-    hostile_run.team(2).run(fit_into_bucket, *[f"local://{tmp_path}/bucket"] * 2)
+    hostile_run.run_with_handover(fit_into_bucket, f"local://{tmp_path}/bucket")
     assert sorted(os.listdir(tmp_path / "bucket")) == ["last.ckpt", "step=120.ckpt", "step=7.ckpt"]
 
 
@@ -170,7 +170,7 @@ def fit_in_turn(me, saving, loggers=()):
     trainer.fit(module, DataLoader(NUMBERS, 8))
 
 
-@heard
+@returns_warnings
 def fit(me, folder):
     from lightning.pytorch.callbacks import ModelCheckpoint
 
@@ -192,7 +192,7 @@ def fit(me, folder):
     return saving.best_model_path
 
 
-def fit_without_version_counter(me, _):
+def fit_without_version_counter(me):
     from lightning.pytorch.callbacks import ModelCheckpoint
     from lightning.pytorch.loggers import CSVLogger
 
@@ -201,8 +201,8 @@ def fit_without_version_counter(me, _):
     fit_in_turn(me, saving, [CSVLogger(".")])
 
 
-@heard
-def fit_after_malformed_record(me, _):
+@returns_warnings
+def fit_after_malformed_record(me):
     from lightning.pytorch.callbacks import ModelCheckpoint
 
     if not me.rank:
@@ -212,8 +212,8 @@ def fit_after_malformed_record(me, _):
     fit_in_turn(me, ModelCheckpoint("out", "{step}", every_n_train_steps=20))
 
 
-@heard
-def fit_after_full_record(me, _):
+@returns_warnings
+def fit_after_full_record(me):
     from lightning.pytorch.callbacks import ModelCheckpoint
 
     def with_names_of(length):
@@ -235,7 +235,7 @@ def claim_metric(me, name, value):
         WorkerCore.publish_state = lambda core, *_: publish(core, abi.HISTORY, lie)
 
 
-def fit_after_plain_metric(me, _):
+def fit_after_plain_metric(me):
     from lightning.pytorch.callbacks import ModelCheckpoint
 
     os.chdir("pc" if me.rank else "rented")
@@ -243,7 +243,7 @@ def fit_after_plain_metric(me, _):
     fit_in_turn(me, ModelCheckpoint("out", monitor="val", every_n_train_steps=20))
 
 
-def fit_with_metric_in_name(me, _):
+def fit_with_metric_in_name(me):
     from lightning.pytorch.callbacks import ModelCheckpoint
 
     os.chdir("pc" if me.rank else "rented")
@@ -260,7 +260,7 @@ def fit_after_known_stamp(me, stamp):
     fit_in_turn(me, ModelCheckpoint("out", "{step}", every_n_train_steps=20))
 
 
-def fit_after_long_ranking(me, _):
+def fit_after_long_ranking(me):
     from lightning.pytorch.callbacks import ModelCheckpoint
 
     os.chdir("pc" if me.rank else "rented")
@@ -287,7 +287,7 @@ def fit_with_chosen_folder(me, version):
     return saving.dirpath
 
 
-def fit_after_false_step(me, _):
+def fit_after_false_step(me):
     from lightning.pytorch.callbacks import ModelCheckpoint
 
     os.chdir("pc" if me.rank else "rented")
@@ -308,7 +308,7 @@ def fit_with_own_logger(me, protocol):
     fit_in_turn(me, ModelCheckpoint("out", every_n_train_steps=20), [logger])
 
 
-def fit_in_home(me, _):
+def fit_in_home(me):
     from lightning.pytorch.callbacks import ModelCheckpoint
     from lightning.pytorch.loggers import CSVLogger
 
@@ -318,7 +318,7 @@ def fit_in_home(me, _):
         fit_in_turn(me, saving, [CSVLogger("~" if me.rank else "rented")])
 
 
-def fit_beside_another_job(me, _):
+def fit_beside_another_job(me):
     from lightning.pytorch.callbacks import ModelCheckpoint
 
     class Saving(ModelCheckpoint):

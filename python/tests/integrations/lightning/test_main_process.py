@@ -12,7 +12,7 @@ import torch
 from torch.utils.data import DataLoader
 
 from tests.support.handover import in_turn, take_over
-from tests.support.logs import heard
+from tests.support.logs import returns_warnings
 from tests.support.scripts import NUMBERS, module_of
 from tests.support.skips import needs
 from tests.support.waiting import TIMEOUT
@@ -21,7 +21,7 @@ pytestmark = needs("lightning")
 
 
 def test_a_replacement_continues_the_checkpoints_and_the_log_in_their_folder(workspace, tmp_path):
-    _, (best, guarded) = workspace.team(2).run(fit_in_turn, None, None)
+    best, guarded = workspace.run_with_handover(fit_in_turn)
     (folder,) = (tmp_path / "lightning_logs").iterdir()
     assert sorted(os.listdir(folder / "checkpoints")) == [
         "last.ckpt",
@@ -36,14 +36,13 @@ def test_a_replacement_continues_the_checkpoints_and_the_log_in_their_folder(wor
 
 @pytest.mark.slow
 def test_the_writer_warns_if_its_checkpoint_vanishes_from_a_path_with_a_tilde(workspace):
-    ((_, warnings),) = workspace.team(1, world_size=2, settings="timeout_ms: 200\n").run(
-        delete_checkpoints_in_home, None
-    )
+    team = workspace.team(1, world_size=2, settings="timeout_ms: 200\n")
+    warnings = team.run_one(0, delete_checkpoints_in_home).warnings
     assert "model.ckpt has vanished" in warnings
 
 
 def test_limited_epochs_are_read_fully_by_2_of_8_workers(workspace):
-    workspace.team(2, world_size=8).run(fit_limited, None, None)
+    workspace.team(2, world_size=8).run(fit_limited)
     assert set(workspace.samples()) == set(range(320))
 
 
@@ -51,15 +50,12 @@ def test_limited_epochs_are_read_fully_by_2_of_8_workers(workspace):
 def test_with_manual_optimization_2_of_8_workers_read_all_samples_and_count_the_steps_of_one_process(
     workspace,
 ):
-    assert (
-        workspace.team(2, world_size=8).run(fit_manually, None, None)
-        == [(2, 2 * 2 * len(NUMBERS) // 8)] * 2
-    )
+    assert workspace.team(2, world_size=8).run(fit_manually) == [(2, 2 * 2 * len(NUMBERS) // 8)] * 2
     workspace.assert_read(len(NUMBERS), epochs=4)  # each of the two optimizers reads each batch
 
 
-@heard
-def delete_checkpoints_in_home(me, _):
+@returns_warnings
+def delete_checkpoints_in_home(me):
     from lightning.pytorch.callbacks import LambdaCallback
 
     def save_and_delete(trainer, *_):
@@ -72,7 +68,7 @@ def delete_checkpoints_in_home(me, _):
         trainer.fit(module, DataLoader(NUMBERS, 8))
 
 
-def fit_in_turn(me, _):
+def fit_in_turn(me):
     from lightning.pytorch.callbacks import LambdaCallback, ModelCheckpoint
     from lightning.pytorch.loggers import CSVLogger
 
@@ -93,7 +89,7 @@ def fit_in_turn(me, _):
     return best.best_model_path, guarded
 
 
-def fit_manually(me, _):
+def fit_manually(me):
     def training_step(self, batch):
         for optimizer in self.optimizers():
             optimizer.zero_grad()
@@ -113,7 +109,7 @@ def fit_manually(me, _):
     return trainer.current_epoch, int(trainer.global_step)
 
 
-def fit_limited(me, _):
+def fit_limited(me):
     module, trainer = module_of(me, enable_checkpointing=False, limit_train_batches=40)
     type(module).on_train_start = lambda _: me.barrier.wait(TIMEOUT)
     trainer.fit(module, DataLoader(NUMBERS, 8))

@@ -3,6 +3,7 @@
 import math
 import os
 from pathlib import Path
+from typing import NamedTuple
 
 import torch
 from torch.utils.data import DataLoader
@@ -19,22 +20,22 @@ pytestmark = needs("lightning")
 def test_data_are_prepared_once_and_not_sharded_twice_under_both_names_of_the_package(
     workspace, tmp_path
 ):
-    assert workspace.team(2).run(fit_divided, "lightning.pytorch", "pytorch_lightning") == [
-        True,
-        True,
-    ]
+    have_completed = workspace.team(2).run_each(
+        fit_divided, "lightning.pytorch", "pytorch_lightning"
+    )
+    assert have_completed == [True, True]
     workspace.assert_read(epochs=1)
     assert (tmp_path / "prepared").read_text() == "x"
 
 
 def test_all_end_with_one_moving_average_and_know_the_best_checkpoint(workspace):
-    first, second = workspace.team(2).run(fit_with_average, None, None)
+    first, second = workspace.team(2).run(fit_with_average)
     assert second == first
-    assert Path(first[1]).exists()
+    assert Path(first.best_checkpoint).exists()
 
 
 def test_a_moving_average_decays_with_the_steps_of_all_workers(workspace):
-    for updates, steps in workspace.team(2).run(count_updates, None, None):
+    for updates, steps in workspace.team(2).run(count_updates):
         # The first update only copies the weights, however far the peer has come by then.
         assert updates >= sum(
             min(MAX_REPEATS, after - before) for before, after in zip(steps, steps[1:])
@@ -44,37 +45,39 @@ def test_a_moving_average_decays_with_the_steps_of_all_workers(workspace):
 def test_a_scheduler_that_the_module_steps_itself_follows_the_run_if_it_is_stepped_in_every_step(
     workspace,
 ):
-    (step, _, decays), (_, calls, rare_decays) = workspace.team(2).run(decay_by_hand, 1, 50)
-    assert (decays, rare_decays) == (step, calls)
+    always, rarely = workspace.team(2).run_each(decay_by_hand, 1, 50)
+    assert always.decays == always.global_step
+    assert rarely.decays == rarely.scheduler_calls
 
 
 def test_a_checkpoint_of_one_plain_process_resumes_within_its_epoch(workspace):
-    steps = workspace.team(1, world_size=2, settings="timeout_ms: 200\n").run(resume_plain, None)
+    steps = workspace.team(1, world_size=2, settings="timeout_ms: 200\n").run(resume_plain)
     assert steps == [len(NUMBERS) // 8 - 90]
 
 
 def test_a_second_fit_trains_for_the_increase_in_the_limit(workspace):
-    assert (
-        workspace.team(2).run(fit_twice, None, None)
-        == [[(960, "completed"), (2 * 320, "completed")]] * 2
-    )
+    assert workspace.team(2).run(fit_twice) == [[(960, "completed"), (2 * 320, "completed")]] * 2
 
 
 def test_a_plain_trainer_needs_a_worker_only_in_the_first_batch_of_each_fit(workspace):
     team = workspace.team(1, world_size=2, settings="timeout_ms: 200\n")
-    ((steps, error),) = team.run(fit_with_own_adapter, None)
+    steps, error = team.run_one(0, fit_with_own_adapter)
     assert steps == 4
     assert "has not joined the run" in error
 
 
 def test_a_batch_without_a_loss_is_unread(workspace):
-    assert workspace.team(2, settings="timeout_ms: 200\n").run(fit_and_skip, None) == [8]
+    assert workspace.team(2, settings="timeout_ms: 200\n").run_one(0, fit_and_skip) == 8
+
+
+class Decay(NamedTuple):
+    global_step: int
+    scheduler_calls: int  #: by this worker
+    decays: int  #: how often the learning rate has been multiplied
 
 
 def decay_by_hand(me, every):
-    """Returns the run's step before this worker's last one, its calls of the scheduler, and how
-    often the rate had decayed by then.
-    """
+    """Steps a scheduler every so many steps. Returns its state before this worker's last step."""
 
     def configure_optimizers(module):
         optimizer = torch.optim.SGD(module.parameters(), 0.01)
@@ -84,13 +87,8 @@ def decay_by_hand(me, every):
     def on_train_batch_start(module, *_):
         if module.global_step % every == 0:
             calls.append(module.decay.step())
-        seen.append(
-            (
-                int(module.global_step),
-                len(calls),
-                round(math.log(module.decay.get_last_lr()[0] / 0.01, 0.99)),
-            )
-        )
+        decays = round(math.log(module.decay.get_last_lr()[0] / 0.01, 0.99))
+        seen.append(Decay(int(module.global_step), len(calls), decays))
         if len(seen) <= 10:
             me.barrier.wait(TIMEOUT)
 
@@ -117,17 +115,22 @@ def fit_divided(me, package):
     return trainer.strategy.training.summary.outcome == "completed"
 
 
-def fit_with_average(me, _):
+class Averaged(NamedTuple):
+    weights: list
+    best_checkpoint: str
+
+
+def fit_with_average(me):
     from lightning.pytorch.callbacks import EMAWeightAveraging, ModelCheckpoint
 
     best = ModelCheckpoint("out", monitor="loss", every_n_train_steps=7)
     module, trainer = module_of(me, callbacks=[EMAWeightAveraging(decay=0.9), best])
     type(module).on_train_start = lambda _: me.barrier.wait(TIMEOUT)
     trainer.fit(module, DataLoader(NUMBERS, 8, shuffle=True))
-    return module.net.layer.weight.tolist(), best.best_model_path
+    return Averaged(module.net.layer.weight.tolist(), best.best_model_path)
 
 
-def count_updates(me, _):
+def count_updates(me):
     from lightning.pytorch.callbacks import EMAWeightAveraging
 
     module, trainer = module_of(
@@ -145,7 +148,7 @@ def count_updates(me, _):
     ]
 
 
-def resume_plain(me, _):
+def resume_plain(me):
     from lightning.pytorch.callbacks import ModelCheckpoint
 
     module, trainer = module_of(me, enable_checkpointing=False)
@@ -161,7 +164,7 @@ def resume_plain(me, _):
     return trainer.strategy.training.steps_taken
 
 
-def fit_twice(me, _):
+def fit_twice(me):
     module, trainer = module_of(me, enable_checkpointing=False)
     results = []
     type(module).on_train_start = lambda _: me.barrier.wait(TIMEOUT)
@@ -177,7 +180,7 @@ def fit_twice(me, _):
     return results
 
 
-def fit_with_own_adapter(me, _):
+def fit_with_own_adapter(me):
     """Closes its adapter in the middle of one fit(), and then fits again without one."""
     from dpwa.adapters.pytorch import DpwaPyTorchAdapter
 
@@ -203,7 +206,7 @@ def fit_with_own_adapter(me, _):
     return plain.global_step, ""
 
 
-def fit_and_skip(me, _):
+def fit_and_skip(me):
     module, trainer = module_of(me, enable_checkpointing=False)
     type(module).training_step = lambda self, batch: (
         None if 9 in batch["number"] else self.net(**batch)["loss"]

@@ -8,7 +8,7 @@ from dpwa._integrations import files
 from dpwa._native import received
 from tests.support.handover import BEST, in_turn, take_over
 from tests.support.hostile import claim, record_with
-from tests.support.logs import heard
+from tests.support.logs import returns_warnings
 from tests.support.scripts import callback, trainer_of
 from tests.support.skips import needs
 
@@ -21,7 +21,7 @@ def test_a_peer_cannot_name_another_folder_or_rotate_out_another_run(hostile_run
     earlier = tmp_path / "pc/out/checkpoint-30"
     earlier.mkdir(parents=True)
     (earlier / "trainer_state.json").write_text('{"log_history": []}')
-    _, (best, _) = hostile_run.team(2).run(train, *[str(tmp_path / "thesis/checkpoint-20")] * 2)
+    best = hostile_run.run_with_handover(train, str(tmp_path / "thesis/checkpoint-20")).result
     hostile_run.assert_unharmed()
     assert best is None
     assert (tmp_path / "pc/out/_earlier-run-1/checkpoint-30").exists()
@@ -35,7 +35,7 @@ def test_a_peer_that_guesses_the_state_of_an_earlier_run_cannot_rotate_it_out(
     earlier.mkdir(parents=True)
     (earlier / "trainer_state.json").write_text('{"log_history": []}')
     lie = record_with(["out", 60, None, None, None], last=files.stamp_of(str(earlier)))
-    hostile_run.team(2).run(train_without_evaluation, lie, lie)
+    hostile_run.run_with_handover(train_without_evaluation, lie)
     assert (tmp_path / "pc/out/_earlier-run-1/checkpoint-30").exists()
 
 
@@ -54,7 +54,7 @@ def test_checkpoints_with_the_same_state_have_different_stamps(tmp_path):
 def test_a_peer_that_names_a_best_checkpoint_cannot_have_the_users_copies_deleted(hostile_run):
     hostile_run.plant("pc/out/checkpoint-500-best/model.safetensors")
     lie = record_with(["out", 0, None, 120, None])
-    _, best = hostile_run.team(2).run(train_without_evaluation, lie, lie)
+    best = hostile_run.run_with_handover(train_without_evaluation, lie)
     assert best == "out/checkpoint-120"
     hostile_run.assert_unharmed()
 
@@ -65,7 +65,7 @@ def test_a_peer_cannot_pass_off_old_weights_as_a_checkpoint_that_it_is_writing(
 ):
     hostile_run.plant("pc/out/checkpoint-500/model.safetensors")
     os.utime(tmp_path / "pc/out/checkpoint-500", (0, 0))
-    hostile_run.team(2).run(train_after_step, 500, 500)
+    hostile_run.run_with_handover(train_after_step, 500)
     assert (tmp_path / "pc/out/_earlier-run-1/checkpoint-500").exists()
 
 
@@ -74,18 +74,18 @@ def test_a_peer_cannot_pass_off_a_checkpoint_with_an_empty_state_as_the_best(hos
     earlier = tmp_path / "pc/out/checkpoint-30"
     earlier.mkdir(parents=True)
     (earlier / "trainer_state.json").touch()
-    _, best = hostile_run.team(2).run(train_without_saving, None, None)
+    best = hostile_run.run_with_handover(train_without_saving)
     assert best is None
 
 
 @pytest.mark.slow
 def test_the_largest_step_does_not_crash_the_successor(hostile_run, tmp_path):
     (tmp_path / "pc").mkdir()
-    _, (_, warnings) = hostile_run.team(2).run(train_after_step, *[received.MAX_COUNT] * 2)
+    warnings = hostile_run.run_with_handover(train_after_step, received.MAX_COUNT).warnings
     assert "is not a count" in warnings
 
 
-@heard
+@returns_warnings
 def train_after_step(me, step):
     claim(me, record_with(["out", step, None, None, None]))
     os.chdir("pc" if me.rank else "rented")
@@ -103,7 +103,7 @@ def train_without_evaluation(me, record):
     return trainer.state.best_model_checkpoint
 
 
-def train_without_saving(me, _):
+def train_without_saving(me):
     claim(me, record_with(["out", 0, 1e9, 30, 30]))
     os.chdir("pc" if me.rank else "rented")
     trainer = trainer_of(me, in_turn(me), max_steps=120, save_strategy="no" if me.rank else "steps")
@@ -112,7 +112,7 @@ def train_without_saving(me, _):
     return trainer.state.best_model_checkpoint
 
 
-@heard
+@returns_warnings
 def train(me, target):
     def saved(_, state, __):
         if not me.rank:

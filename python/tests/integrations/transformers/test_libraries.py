@@ -17,7 +17,7 @@ import pytest
 
 import dpwa
 from tests.support.clusters import free_ports
-from tests.support.logs import heard
+from tests.support.logs import returns_warnings
 from tests.support.scripts import callback
 from tests.support.skips import needs
 from tests.support.training import Net, Settings
@@ -56,7 +56,7 @@ def prepare(trainer):
 
 def assert_one_training(workspace, ways):
     """Each worker binds its methods in another way."""
-    results = workspace.team(2).run(with_bound_methods, *ways)
+    results = workspace.team(2).run_each(with_bound_methods, *ways)
     workspace.assert_read(SAMPLES, epochs=1)
     assert workspace.samples().total() < 1.5 * SAMPLES
     for calls, steps, weights in results:
@@ -81,30 +81,30 @@ class TestMethods:
     def test_a_loop_that_is_compiled_anew_resumes_without_skipping_samples(
         self, workspace, tmp_path
     ):
-        workspace.team(2).run(with_rewritten_loop, None, None)
+        workspace.team(2).run(with_rewritten_loop, None)
         for file in tmp_path.glob("samples?"):
             file.rename(f"{file}-before")
-        workspace.team(2).run(with_rewritten_loop, True, True)
+        workspace.team(2).run(with_rewritten_loop, True)
         workspace.assert_read(SAMPLES, epochs=1)
         assert workspace.samples("?").total() < SAMPLES
 
     def test_a_copy_can_be_prepared_and_a_wrapper_can_ask_for_a_checkpoint(self, workspace):
-        assert workspace.team(1).run(with_copy_and_partial, None) == [2]
+        assert workspace.team(1).run(with_copy_and_partial) == [2]
 
     def test_dpwa_adds_only_attributes_with_its_own_name(self, workspace):
-        assert workspace.team(1).run(added_attributes, None) == [
+        assert workspace.team(1).run(added_attributes) == [
             {"dpwa", "_dpwa_worker", "_dpwa_overrides"}
         ]
 
     def test_a_loop_of_its_own_is_refused_before_its_first_step(self, workspace):
-        (error,) = workspace.team(1).run(with_own_loop, None)
+        (error,) = workspace.team(1).run(with_own_loop)
         assert "Own.train() has a loop of its own" in error
         assert not workspace.samples()
 
     def test_a_loop_of_its_own_that_joins_the_run_ends_normally_and_gets_its_arguments(
         self, workspace
     ):
-        assert workspace.team(1).run(with_own_loop_that_joins, None) == [(False, "completed")]
+        assert workspace.team(1).run(with_own_loop_that_joins) == [(False, "completed")]
 
 
 def with_bound_methods(me, way):
@@ -165,14 +165,14 @@ def with_rewritten_loop(me, resumes):
     )
 
 
-def with_copy_and_partial(me, _):
+def with_copy_and_partial(me):
     trainer = prepare(copy.copy(prepare(create_trainer(me, max_steps=2))))
     trainer.train = functools.partial(trainer.train, resume_from_checkpoint=True)
     trainer.train()
     return trainer.dpwa.steps_taken
 
 
-def added_attributes(me, _):
+def added_attributes(me):
     plain = create_trainer(me, max_steps=2)
     prepared = prepare(create_trainer(me, max_steps=2))
     plain.train()
@@ -180,7 +180,7 @@ def added_attributes(me, _):
     return set(dir(prepared)) - set(dir(plain))
 
 
-def with_own_loop(me, _):
+def with_own_loop(me):
     from transformers import Trainer
 
     class Own(Trainer):
@@ -194,7 +194,7 @@ def with_own_loop(me, _):
         return str(error)
 
 
-def with_own_loop_that_joins(me, _):
+def with_own_loop_that_joins(me):
     from transformers import Trainer
 
     class Own(Trainer):
@@ -216,28 +216,28 @@ class TestTrackers:
     def test_a_first_rank_that_is_busy_is_the_only_one_to_open_a_run_and_nobody_warns(
         self, workspace
     ):
-        results = workspace.team(2, settings="timeout_ms: 1000\n").run(
-            with_busy_first_rank, True, True
-        )
+        results = workspace.team(2, settings="timeout_ms: 1000\n").run(with_busy_first_rank, True)
         assert results == [(["on_init_end", "on_train_begin"], ""), ([], "")]
 
     @pytest.mark.slow
     def test_without_a_tracker_the_next_rank_stands_in_and_nobody_warns(self, workspace, tmp_path):
-        results = workspace.team(2, settings="timeout_ms: 1000\n").run(
-            with_busy_first_rank, False, False
-        )
+        results = workspace.team(2, settings="timeout_ms: 1000\n").run(with_busy_first_rank, False)
         assert [warnings for _, warnings in results] == ["", ""]
         assert "This worker writes the checkpoints" in (tmp_path / "output1").read_text()
 
 
-@heard
+@returns_warnings
 def with_busy_first_rank(me, has_tracker):
     """The first step of w1 lasts until w2 could become the main process, as if it compiled the
     model.
     """
 
     def opens(event):
-        return lambda _, state, __: state.is_world_process_zero and opened.append(event)
+        def note(_, state, __):
+            if state.is_world_process_zero:
+                opened.append(event)
+
+        return note
 
     def stepped(*_):
         if me.rank == 0:
