@@ -87,9 +87,12 @@ def settings_in_steps(me, is_foreign):
     step = marked_step if is_foreign else optimizer.step
     while training.progress < 0.35:
         step()
+    # A step's settings follow the progress before it. An exchange in the last step may have raised
+    # the progress by a jump, so only the next step is sure to be past the ramps.
+    step()
     # The factors count the workers that train, so this one must have heard from the other.
     me.barrier.wait()
-    while not training.done and (not seen or seen[-1].learning_rate < 0.07):
+    while not training.done and seen[-1].learning_rate < 0.07:
         time.sleep(0.02)
         step()
     me.barrier.wait()
