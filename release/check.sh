@@ -45,7 +45,7 @@ archive() {
 
   # Both commands fail, because no worker has joined. They can only know that from the relay.
   { "${dpwa[@]}" status token.txt 2>&1 || true; } | grep 'No worker .* is running'
-  { "${dpwa[@]}" pull token.txt model.safetensors 2>&1 || true; } | grep 'has none'
+  { "${dpwa[@]}" pull token.txt model.safetensors 2>&1 || true; } | grep 'has no model yet'
 }
 
 packages() {

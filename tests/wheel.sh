@@ -40,7 +40,7 @@ fi
 # other tests would not load on this processor.
 DPWA_LIBRARY=$work/site/dpwa/libdpwa.so timeout 300 "$python" -m pytest python/tests -m 'not (installed or selftest or terminal)'
 
-# Besides the examples, these use features of the compiled command that wheel_only.py does not: invitations and islands.
+# Besides the examples, these use features of the compiled command that the installed tests do not: invitations and islands.
 DPWA_TEST_FRAMEWORKS=required timeout 900 "$present" -m pytest python/tests -m 'examples or wheel'
 
 # The self-test passes on both devices, and notices mutants. Its two workers share one of the simulated GPUs.

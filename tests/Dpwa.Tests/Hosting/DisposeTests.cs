@@ -1,5 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
+using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Support;
 using Dpwa.Transport.Sockets;
 using Dpwa.Transport.Wire;
@@ -25,6 +26,20 @@ public class DisposeTests
             Assert.NotEqual(0, client.Client.Receive(new byte[1024]));
             await worker.DisposeAsync();
         }
+    }
+
+    [Fact]
+    public void A_worker_whose_method_cannot_be_created_frees_its_port()
+    {
+        var self = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1));
+        DpwaOptions options = new() { Workers = [self] };
+        var model = new VirtualModel(ParameterLayout.Flat(8));
+        Assert.Throws<NotSupportedException>(
+            () => new DpwaConnection("w1", options with { CustomMethod = () => throw new NotSupportedException() }, model));
+
+        using var next = new DpwaConnection("w1", options, model);
+
+        Assert.Equal(self.Port, Pair.PortOf(next.ListenEndPoint));
     }
 
     [Fact]
