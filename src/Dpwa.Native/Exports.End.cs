@@ -29,7 +29,7 @@ internal static unsafe partial class Exports
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_merge_result")]
-    public static Status GetMergeResult(long merge, nint* json) => Call(() => At(json) = Texts.Return(MergeJson.Of(MergeOf(merge))));
+    public static Status GetMergeResult(long merge, nint* json) => Call(() => At(json) = Texts.Return(JsonTexts.Of(MergeOf(merge))));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_begin_save")]
     public static Status BeginSave(long merge, byte* path) => Call(() => MergeOf(merge).BeginSave(PathOf(path)));

@@ -50,7 +50,7 @@ internal static unsafe partial class Exports
     public static Status GetEnvironmentOptions(NativeOptions* options, nint* json) => Call(() =>
     {
         CallerWorker.UseEnvironment(At(options).Environment);
-        At(json) = Texts.Return(OptionsJson.Of(EnvironmentOptions.Current));
+        At(json) = Texts.Return(JsonTexts.Of(EnvironmentOptions.Current));
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_open")]

@@ -1,3 +1,5 @@
+using System.Text.Json;
+
 
 namespace Dpwa;
 
@@ -40,6 +42,12 @@ public enum UpdateOutcome
 /// <summary>Extensions of <see cref="UpdateOutcome"/>.</summary>
 internal static class UpdateOutcomes
 {
+    /// <summary>The names in the attributes of metrics, in the order of <see cref="UpdateOutcome"/>: words with underscores.</summary>
+    public static IReadOnlyList<string> MetricNames { get; } =
+        [.. Enum.GetNames<UpdateOutcome>().Select(JsonNamingPolicy.SnakeCaseLower.ConvertName)];
+
+    public static string MetricName(this UpdateOutcome outcome) => MetricNames[(int)outcome];
+
     /// <summary>
     /// Returns true if an exchange failed (<see cref="UpdateOutcome.Unreachable"/>, <see cref="UpdateOutcome.TimedOut"/>
     /// or <see cref="UpdateOutcome.Rejected"/>); otherwise, false.

@@ -68,7 +68,7 @@ internal sealed class CheckCommand : DpwaCommand
         if (options.Discovery?.Gossip is not null)
         {
             // Get the status first, because a worker that answers through a peer is as good as one that can be reached.
-            using ClusterWatch gossip = me.Watch(withSketches: false);
+            using var gossip = ClusterWatch.Of(me, withSketches: false);
             ClusterView all = await gossip.AskAsync(ct);
             return (await check.RunAsync(all, ct), all.Running.Any() ? all : null);
         }
@@ -77,7 +77,7 @@ internal sealed class CheckCommand : DpwaCommand
         IReadOnlyList<WorkerReport> reports = await check.RunAsync(options.Workers, ct);
         WorkerAddress[] answering = [.. reports.Where(report => report.HasAnswered).Select(report => report.Endpoint)];
         if (answering.Length == 0) return (reports, null);
-        using ClusterWatch watch = me.Watch(answering, withSketches: false);
+        using var watch = ClusterWatch.Of(me, answering, withSketches: false);
         ClusterView view = await watch.AskAsync(ct);
         var asked = view.Workers.ToDictionary(worker => worker.Endpoint.Name, StringComparer.Ordinal);
         IEnumerable<WorkerView> allWorkers = options.Workers

@@ -1,7 +1,9 @@
 using System.CommandLine;
+using System.Text;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run;
 using Dpwa.Configuration;
+using Dpwa.Storage;
 using static Dpwa.Cli.CommonOptions;
 
 namespace Dpwa.Cli.Commands;
@@ -39,7 +41,14 @@ internal sealed class InitCommand : DpwaCommand
         string text = Render(workers, host, port);
         if (!arguments.GetValue(_force) && File.Exists(path))
             throw new LaunchException($"{path} already exists. Choose another name, or pass --force to overwrite it.");
-        TextFile.Write(path, text);
+        try
+        {
+            DurableFile.Write(path, Encoding.UTF8.GetBytes(text));
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new LaunchException($"Cannot write {path}: {e.Message}", e);
+        }
 
         string config = LaunchPlan.ConfigOption(path);
         string ports = workers == 1 ? $"port {port}" : $"ports {port}-{port + workers - 1}";

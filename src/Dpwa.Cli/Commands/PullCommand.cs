@@ -10,6 +10,7 @@ using Dpwa.Relays;
 using Dpwa.Relays.Service;
 using Dpwa.Relays.Store;
 using Dpwa.StateTransfer;
+using Dpwa.Storage;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 using Dpwa.Transport.Sockets;
@@ -55,13 +56,29 @@ internal sealed class PullCommand : DpwaCommand
         if (Path.GetExtension(path) != ".safetensors")
             throw new LaunchException("The last argument must name a safetensors file, as in 'dpwa pull TOKEN model.safetensors'.");
         JoinToken token = TokenArgument.Read(second is null ? null : first, "'dpwa pull'");
-        Writable.Require(path);
+        RequireWritable(path);
 
         var options = new DpwaOptions { Cluster = token.Cluster, Run = arguments.GetValue(_run) ?? "", Timeout = TimeSpan.FromSeconds(10) };
         await using var host = new SocketHost(options, token.Mint(name));
         var ownAddress = new WorkerAddress(name, Host: "", Port: 0);
         var self = new RpcEndpoint(ownAddress, options, new PeerList([]), new Random(), incarnation: 0, host, WorkerLog.Of(options));
         return await PullAsync(self, token, path);
+    }
+
+    /// <summary>Checks that a file can be written, before the download. Missing folders are created.</summary>
+    /// <exception cref="LaunchException">It cannot.</exception>
+    private static void RequireWritable(string path)
+    {
+        try
+        {
+            if (Directory.Exists(path) || Path.EndsInDirectorySeparator(path))
+                throw new IOException("it is a folder");
+            new DurableFile(path).Dispose();
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new LaunchException($"Cannot write '{path}': {e.Message.TrimEnd('.')}. Choose another path.", e);
+        }
     }
 
     /// <summary>Downloads the model to a file, with retries, and returns the exit code.</summary>

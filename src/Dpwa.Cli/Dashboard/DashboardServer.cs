@@ -106,7 +106,7 @@ internal sealed class DashboardServer : IAsyncDisposable
             context.Response.ContentType = ClusterMetrics.ContentType;
             return ClusterMetrics.WriteAsync(Volatile.Read(ref _latestView), context.Response.Body, context.RequestAborted);
         });
-        Get("/{**path}", request => PageFiles.All.TryGetValue(request.RouteValues["path"] as string ?? "index.html", out PageFile? file)
+        Get("/{**path}", request => PageFile.All.TryGetValue(request.RouteValues["path"] as string ?? "index.html", out PageFile? file)
             ? Results.Bytes(file.Content, file.Type, entityTag: new(file.Tag))
             : NotFound("Page not found."));
 

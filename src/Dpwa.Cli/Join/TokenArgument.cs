@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.Text;
 using System.Text.RegularExpressions;
 using Dpwa.Cli.Run.Processes;
 using Dpwa.Ranks;
@@ -13,6 +14,9 @@ internal static partial class TokenArgument
 {
     public const string Variable = "DPWA_TOKEN";
 
+    /// <summary>The position of <c>arg_start</c> in <c>/proc/self/stat</c>, counted from the field after the program's name.</summary>
+    private const int ArgumentsField = 45;
+
     /// <summary>Returns the token of an argument, or that of the variable if there is no argument.</summary>
     /// <param name="argument">The argument, or null.</param>
     /// <param name="user">The option or the command that needs the token, for messages.</param>
@@ -24,7 +28,7 @@ internal static partial class TokenArgument
         if (string.IsNullOrWhiteSpace(text))
             throw new LaunchException($"{user} requires a token. Pass it directly, in a file, or in {Variable}.");
         if (File.Exists(text)) return ReadFile(text);
-        if (argument is not null) OwnArguments.Hide(argument);
+        if (argument is not null) HideFromOtherUsers(argument);
         return text.TrimStart().StartsWith(JoinToken.Prefix, StringComparison.Ordinal)
             ? JoinToken.Parse(text)
             : throw new LaunchException($"{(argument is null ? Variable : $"The argument of {user}")} is neither a file nor a token "
@@ -75,6 +79,25 @@ internal static partial class TokenArgument
         if (!OperatingSystem.IsWindows() && File.GetUnixFileMode(path).HasFlag(UnixFileMode.OtherRead))
             BestEffort.Run(() => Console.Error.WriteLine($"Other users can read the token in {path}. Run 'chmod 600 {path}'."));
         return token;
+    }
+
+    /// <summary>Overwrites a secret with x in the arguments that <c>ps</c> shows. Only Linux allows that, and not every sandbox.</summary>
+    private static void HideFromOtherUsers(string secret)
+    {
+        if (!OperatingSystem.IsLinux()) return;
+
+        // If this fails, the documentation advises a file or a variable on machines with other users.
+        BestEffort.Run(() =>
+        {
+            byte[] bytes = Encoding.UTF8.GetBytes(secret);
+            int at = File.ReadAllBytes("/proc/self/cmdline").AsSpan().IndexOf(bytes);
+            string[] fields = ProcessTable.StatFields(Environment.ProcessId);
+            if (at < 0 || !long.TryParse(fields.ElementAtOrDefault(ArgumentsField), out long start) || start == 0)
+                return;
+            Array.Fill(bytes, (byte)'x');
+            using SafeFileHandle memory = File.OpenHandle("/proc/self/mem", FileMode.Open, FileAccess.Write, FileShare.ReadWrite);
+            RandomAccess.Write(memory, bytes, start + at);
+        });
     }
 
     [GeneratedRegex(JoinToken.Prefix + @"[\w-]{8,}")]

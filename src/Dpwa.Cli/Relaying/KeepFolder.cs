@@ -100,11 +100,7 @@ internal sealed class KeepFolder : IDisposable
     /// <exception cref="IOException">The file cannot be written.</exception>
     public void WriteOwner(JoinToken token)
     {
-        using (var file = new DurableFile(OwnerPath))
-        {
-            file.Stream.Write(Protobuf.Encode(OwnerOf(token)));
-            file.Commit();
-        }
+        DurableFile.Write(OwnerPath, Protobuf.Encode(OwnerOf(token)));
 
         // An administrator may rotate the key of a relay that runs as another user. The file has no secret.
         BestEffort.Run(() =>

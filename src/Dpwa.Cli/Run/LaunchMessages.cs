@@ -43,7 +43,7 @@ internal static class LaunchMessages
         WorkerOutcome.RanTwoPrograms => "failed: it ran two programs at once",
         WorkerOutcome.Rejected => "failed: the run has rejected it",
         WorkerOutcome.NeverJoined => "failed: it never joined the run",
-        _ => $"failed: {ExitCodes.Describe(exitCode)}",
+        _ => $"failed: {ExitCode.Describe(exitCode)}",
     };
 
     private static MessageLine Of(WorkerStarted started)

@@ -49,7 +49,7 @@ internal static class ProgressWatch
     {
         DpwaOptions options = RunningCluster.Load(plan.Config, mayBeEmpty: true);
         WorkerAddress[] asked = [.. options.Workers.Where(worker => plan.Workers.Any(own => own.Name == worker.Name) == isOwn)];
-        return Operator.Of(options, isOwn ? Interval : options.Timeout).Watch(asked, withSketches: false);
+        return ClusterWatch.Of(Operator.Of(options, isOwn ? Interval : options.Timeout), asked, withSketches: false);
     }
 
     /// <summary>Adds a count to the earlier ones, and returns the samples per second since the oldest; null if there is none.</summary>

@@ -15,20 +15,11 @@ namespace Dpwa.Cli.Watch;
 /// run supports that. Finally, each view is completed with opinions, which are the reports of other workers about that
 /// worker.
 /// </remarks>
-internal sealed class ClusterWatch : IDisposable
+/// <param name="timeout">The time that a worker has to answer, including the connection. No query takes longer.</param>
+internal sealed class ClusterWatch(
+    IReadOnlyList<WorkerAddress> workers, Func<WorkerAddress, IWorkerQuery> query, TimeSpan timeout, TimeProvider time) : IDisposable
 {
-    private readonly IReadOnlyList<WatchedWorker> _workers;
-    private readonly TimeSpan _timeout;
-    private readonly TimeProvider _time;
-
-    /// <param name="timeout">The time that a worker has to answer, including the connection. No query takes
-    /// longer.</param>
-    public ClusterWatch(IReadOnlyList<WorkerAddress> workers, Func<WorkerAddress, IWorkerQuery> query, TimeSpan timeout, TimeProvider time)
-    {
-        _workers = [.. workers.Select(worker => new WatchedWorker(worker, query(worker), time))];
-        _timeout = timeout;
-        _time = time;
-    }
+    private readonly IReadOnlyList<WatchedWorker> _workers = [.. workers.Select(worker => new WatchedWorker(worker, query(worker), time))];
 
     /// <summary>Whether to ask for sketches of the parameters, which <see cref="ClusterView.ConsensusDistance"/> needs.</summary>
     public bool WithSketches { get; init; } = true;
@@ -39,16 +30,34 @@ internal sealed class ClusterWatch : IDisposable
     /// <summary>Lists the machines of the run if it is watched with a token; otherwise, null.</summary>
     public RemoteRun? Remote { get; init; }
 
+    /// <summary>Creates a watch that asks workers for their status.</summary>
+    /// <param name="workers">The workers to ask directly; null for all, including those that only their peers can reach.</param>
+    /// <param name="withSketches">See <see cref="WithSketches"/>.</param>
+    public static ClusterWatch Of(Operator me, WorkerAddress[]? workers = null, bool withSketches = true) =>
+        new(workers ?? WorkerNames.AllWorkers(me.Options), worker => me.Query(worker), me.Options.Timeout, TimeProvider.System)
+        {
+            WithSketches = withSketches,
+            QueryThrough = workers is null && me.Options.Discovery?.Gossip is not null ? me.Query : null,
+        };
+
+    /// <summary>Creates a watch for the run of a token. It owns the run.</summary>
+    public static ClusterWatch Of(RemoteRun run) =>
+        new(WorkerNames.AllWorkers(run.Options), worker => run.Query(worker), run.Options.Timeout, run.Options.TimeProvider)
+        {
+            Remote = run,
+            QueryThrough = run.Query,
+        };
+
     /// <summary>Queries all workers once, and returns when each has answered or timed out.</summary>
     public async Task<ClusterView> AskAsync(CancellationToken ct = default)
     {
         if (Remote is not null) await Remote.UpdateAsync(RosterRequest.OnlyAsks, ct);
-        WorkerView[] views = await Task.WhenAll(_workers.Select(worker => worker.AskAsync(WithSketches, _timeout, ct)));
+        WorkerView[] views = await Task.WhenAll(_workers.Select(worker => worker.AskAsync(WithSketches, timeout, ct)));
         WorkerView[] reached = [.. views.Where(view => view is { State: WatchState.Running, Through: null })];
         views = await Task.WhenAll(_workers.Zip(views, (worker, view) => AskThroughPeersAsync(worker, view, reached, ct)));
 
         ILookup<string, PeerStatus> opinions = ClusterView.OpinionsOf(views);
-        DateTimeOffset now = _time.GetUtcNow();
+        DateTimeOffset now = time.GetUtcNow();
         for (int i = 0; i < views.Length; i++) views[i] = ApplyOpinions(_workers[i], views[i], opinions[views[i].Endpoint.Name]);
         if (Remote is null) return new ClusterView(now, views);
 
@@ -61,7 +70,7 @@ internal sealed class ClusterWatch : IDisposable
     /// <param name="ct">Ends the updates with an <see cref="OperationCanceledException"/>.</param>
     public async IAsyncEnumerable<ClusterView> WatchAsync(TimeSpan interval, [EnumeratorCancellation] CancellationToken ct = default)
     {
-        using var timer = new PeriodicTimer(interval, _time);
+        using var timer = new PeriodicTimer(interval, time);
         do yield return await AskAsync(ct);
         while (await timer.WaitForNextTickAsync(ct));
     }
@@ -110,8 +119,8 @@ internal sealed class ClusterWatch : IDisposable
         if (Remote is not null && (!lacksRoute || Remote.MachineOf(view.Endpoint.Name) is null)) return view;
         foreach (WorkerView peer in reached.OrderByDescending(IsInTouch).Take(maxPeers))
         {
-            if (await worker.TryRouteAsync(peer.Endpoint.Name, () => QueryThrough(peer.Endpoint, view.Endpoint), _timeout, ct))
-                return await worker.AskAsync(WithSketches, _timeout, ct);
+            if (await worker.TryRouteAsync(peer.Endpoint.Name, () => QueryThrough(peer.Endpoint, view.Endpoint), timeout, ct))
+                return await worker.AskAsync(WithSketches, timeout, ct);
         }
 
         // Behind NAT, a worker has a private address, which may belong to an unrelated machine on this network. A refused

@@ -45,7 +45,7 @@ internal sealed class WatchTarget
         {
             string path = arguments.GetRequiredValue(Config);
             DpwaOptions options = RunningCluster.Load(path);
-            ClusterWatch watch = Operator.Of(options, TimeSpan.FromSeconds(timeout ?? localTimeout)).Watch();
+            var watch = ClusterWatch.Of(Operator.Of(options, TimeSpan.FromSeconds(timeout ?? localTimeout)));
             return new WatchedRun(path, WorkerNames.AllWorkers(options), watch) { Config = path };
         }
 
@@ -53,7 +53,7 @@ internal sealed class WatchTarget
         string? name = arguments.GetValue(_run);
         RemoteRun remote = await RemoteRun.OpenAsync(token, name, TimeSpan.FromSeconds(timeout ?? RemoteRun.DefaultTimeoutSeconds), ct);
         string title = name is null ? token.Addresses[0].Address : $"{name} at {token.Addresses[0].Address}";
-        return new WatchedRun(title, WorkerNames.AllWorkers(remote.Options), remote.Watch());
+        return new WatchedRun(title, WorkerNames.AllWorkers(remote.Options), ClusterWatch.Of(remote));
     }
 
     private bool UsesToken(CommandResult given)

@@ -11,26 +11,16 @@ namespace Dpwa.TorchSharp.Binding;
 /// <see cref="ModuleParameterSet"/> calls <see cref="TryRefresh"/> in each load, on the training thread, and binds the
 /// tensors anew if that fails.
 /// </remarks>
-internal sealed class BoundTensor : IDisposable
+internal sealed class BoundTensor(ExchangedTensor tensor, Staging staging) : IDisposable
 {
-    private readonly ExchangedTensor _tensor;
-    private readonly Staging _staging;
     private Tensor? _copy;
 
-    public BoundTensor(ExchangedTensor tensor, Staging staging)
-    {
-        _tensor = tensor;
-        _staging = staging;
-        IsStaged = staging.IsNeededFor(tensor);
-        Elements = Detach();
-    }
-
-    public bool IsStaged { get; }
+    public bool IsStaged { get; } = staging.IsNeededFor(tensor);
 
     /// <summary>
     /// A view of the elements outside of autograd. It keeps them after the module has disposed its tensor.
     /// </summary>
-    public Tensor Elements { get; private set; }
+    public Tensor Elements { get; private set; } = Detach(tensor.Tensor);
 
     /// <summary>The row-major elements in host memory after <see cref="TryRefresh"/>; 0 for a staged tensor until its first copy.</summary>
     public nint Address { get; private set; }
@@ -41,16 +31,16 @@ internal sealed class BoundTensor : IDisposable
     /// </summary>
     public bool TryRefresh()
     {
-        Tensor live = _tensor.Tensor;
+        Tensor live = tensor.Tensor;
         if (IsStaged)
         {
-            if (live.IsInvalid || !live.shape.SequenceEqual(_tensor.Info.Shape))
+            if (live.IsInvalid || !live.shape.SequenceEqual(tensor.Info.Shape))
                 return false;
             Renew();
             return true;
         }
 
-        if (!HostMemory.TryAddressOf(live, _tensor.Info.ByteLength, out nint address))
+        if (!HostMemory.TryAddressOf(live, tensor.Info.ByteLength, out nint address))
             return false;
         if (address != Address)
         {
@@ -69,13 +59,13 @@ internal sealed class BoundTensor : IDisposable
         if (_copy is null)
         {
             if (!toHost)
-                throw new InvalidOperationException($"Tensor '{_tensor.Info.Name}' must be loaded before it is stored.");
-            _copy = _staging.Allocate(Elements, _tensor.Type);
+                throw new InvalidOperationException($"Tensor '{tensor.Info.Name}' must be loaded before it is stored.");
+            _copy = staging.Allocate(Elements, tensor.Type);
             Address = HostMemory.AddressOf(_copy);
         }
 
         long size = _copy.ElementSize;
-        _staging.Copy(Elements, _copy, start / size, (start + length) / size, toHost);
+        staging.Copy(Elements, _copy, start / size, (start + length) / size, toHost);
     }
 
     /// <summary>Releases the binding's own memory, but not the module's tensor.</summary>
@@ -83,7 +73,7 @@ internal sealed class BoundTensor : IDisposable
     {
         Elements.Dispose();
         if (_copy is not null)
-            _staging.Free(_copy);
+            staging.Free(_copy);
         _copy = null;
         Address = 0;
     }
@@ -92,12 +82,12 @@ internal sealed class BoundTensor : IDisposable
     private void Renew()
     {
         Elements.Dispose();
-        Elements = Detach();
+        Elements = Detach(tensor.Tensor);
     }
 
     /// <summary>
     /// Copying into this view needs no no_grad scope. It shares the version counter with the parameter, so autograd
     /// still notices a write between forward and backward.
     /// </summary>
-    private Tensor Detach() => _tensor.Tensor.detach().DetachFromDisposeScope();
+    private static Tensor Detach(Tensor live) => live.detach().DetachFromDisposeScope();
 }

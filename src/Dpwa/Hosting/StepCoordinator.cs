@@ -58,7 +58,7 @@ internal sealed class StepCoordinator(
         HasTrained = true;
         server.Pinned.ReleaseExpired(heartbeats);
         method.BeginStep(loss);
-        RelayCatchUp?.Check(method);
+        RelayCatchUp?.Check();
         if (loop.Timer is { } timer)
             timer.AddExchange(context.Now - began);
         else

@@ -57,8 +57,9 @@ internal sealed class TrainerWiring(WorkerParts worker)
         };
     }
 
-    private RelayCatchUp CreateCatchUp(RendezvousSessions relays) =>
-        new(_parts.Context, _parts.Transport, _parts.Heartbeats, _parts.Ledgers, _parts.Comparison, _parts.Policies, Compatibility, relays);
+    private RelayCatchUp CreateCatchUp(RendezvousSessions relays) => new(
+        _parts.Context, _parts.Transport, _parts.Heartbeats, _parts.Ledgers, _parts.Comparison, _parts.Policies, Compatibility, relays,
+        _model.Method.CatchUpFrom);
 
     private WorkerState.Merging CreateMerging(EndRequest request)
     {

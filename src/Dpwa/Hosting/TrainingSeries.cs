@@ -33,7 +33,7 @@ internal sealed record WorkerStart
     public string Host { get; init; } = "";
 
     /// <summary>Measures the machine's processors; null in a simulation.</summary>
-    public IProcessorMeter? Processors { get; init; }
+    public ProcessorMeter? Processors { get; init; }
 
     /// <summary>For the first run under <c>dpwa run</c>, the time that the program has taken to get here; otherwise, zero.</summary>
     public TimeSpan Uptime { get; init; }
@@ -111,7 +111,8 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
         // Simulated workers have a series of their own, and neither a machine nor a launcher.
         if (this != OfThisProcess)
             return next;
-        return next with { Host = Environment.MachineName, Processors = new ProcessorMeter(), Launcher = WorkerReports.OfThisProcess };
+        StateStore? launcher = WorkerReports.OfThisProcess;
+        return next with { Host = Environment.MachineName, Processors = new(isLaunched: launcher is not null), Launcher = launcher };
     }
 
     /// <summary>Records that a worker's connection has been closed.</summary>

@@ -400,7 +400,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
         // The workers that a launcher starts on one machine inherit the same variables.
         if (localRank == 0)
-            VariableCheck.WarnOnce(options, worker.Log);
+            KnownVariables.WarnOnce(options.ClusterKey, worker.Log);
         return worker;
     }
 

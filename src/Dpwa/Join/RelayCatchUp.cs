@@ -17,7 +17,7 @@ namespace Dpwa.Join;
 /// </remarks>
 internal sealed class RelayCatchUp(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaLedgers ledgers, PeerComparison comparison,
-    WorkerPolicies policies, CompatibilityCheck compatibility, RendezvousSessions relays)
+    WorkerPolicies policies, CompatibilityCheck compatibility, RendezvousSessions relays, Action<PeerRecord> catchUpFrom)
 {
     /// <summary>The pause before the relay is asked again. It is busy for a moment whenever it loads or replaces its model.</summary>
     private static readonly TimeSpan RetryPause = TimeSpan.FromSeconds(1);
@@ -32,18 +32,17 @@ internal sealed class RelayCatchUp(
     }
 
     /// <summary>Starts a copy in the background if this worker's model is stale. The training thread calls it in each step.</summary>
-    /// <param name="method">The method, which copies the model.</param>
-    public void Check(ICatchUp method)
+    public void Check()
     {
         if (relays.BestModel is not { } kept || kept.Run != heartbeats.Id.Number || context.Now < NextAttemptAt)
             return;
 
         // Weights that the program has just loaded are kept apart from the relay's, as from those of peers.
         if (Reconciler.CopiesRelay(ledgers.KnownSteps, kept.Progress, comparison.Situation) && !policies.StateIn(ledgers.Step).IsIsolated)
-            Begin(method);
+            Begin();
     }
 
-    private void Begin(ICatchUp method)
+    private void Begin()
     {
         if (context.Peers.Relay is not { Keeps: true, Record: var relay })
             return;
@@ -55,14 +54,7 @@ internal sealed class RelayCatchUp(
             if (manifest is null)
                 NextAttemptAt = context.Now + RetryPause;
             else if (compatibility.IsSameRun(manifest))
-                method.CatchUpFrom(relay);
+                catchUpFrom(relay);
         });
     }
-}
-
-/// <summary>The part of a method that replaces its model while the worker trains.</summary>
-internal interface ICatchUp
-{
-    /// <summary>Starts to copy a source's model in the background. Any thread may call it.</summary>
-    void CatchUpFrom(PeerRecord source);
 }

@@ -4,29 +4,18 @@ namespace Dpwa.Membership;
 
 /// <summary>Carries a run's age and its workers' counts across restarts, so that the summary describes the whole run.</summary>
 /// <remarks>A checkpoint stores the result of <see cref="Counts"/>, and loading it calls <see cref="Restore"/>.</remarks>
-internal sealed class LifetimeCounts
+internal sealed class LifetimeCounts(RpcEndpoint endpoint, SharedMembership shared, OwnHeader ownHeader)
 {
     private readonly Lock _lock = new();
-    private readonly RpcEndpoint _endpoint;
-    private readonly SharedMembership _shared;
-    private readonly OwnHeader _identity;
-
-    /// <summary>When the run began according to this worker's own start and its checkpoints.</summary>
-    private TimeSpan _ownBeginning;
 
     /// <summary>The earliest beginning that this worker or a peer has reported, by this worker's clock.</summary>
-    private TimeSpan _earliestBeginning;
+    private TimeSpan _earliestBeginning = endpoint.Now;
+
+    /// <summary>When the run began according to this worker's own start and its checkpoints.</summary>
+    private TimeSpan _ownBeginning = endpoint.Now;
 
     /// <summary>The <see cref="Age"/> that belongs in a checkpoint.</summary>
     private TimeSpan _ageAtLastStep;
-
-    public LifetimeCounts(RpcEndpoint endpoint, SharedMembership shared, OwnHeader ownHeader)
-    {
-        _endpoint = endpoint;
-        _shared = shared;
-        _identity = ownHeader;
-        BeginRun();
-    }
 
     /// <summary>The time since the first worker of the run was started, without the time between a checkpoint and its resume.</summary>
     public TimeSpan Age
@@ -34,7 +23,7 @@ internal sealed class LifetimeCounts
         get
         {
             lock (_lock)
-                return _endpoint.Now - _earliestBeginning;
+                return endpoint.Now - _earliestBeginning;
         }
     }
 
@@ -43,7 +32,7 @@ internal sealed class LifetimeCounts
     {
         lock (_lock)
         {
-            _ownBeginning = _endpoint.Now;
+            _ownBeginning = endpoint.Now;
             _earliestBeginning = _ownBeginning;
         }
     }
@@ -74,7 +63,7 @@ internal sealed class LifetimeCounts
     /// <summary>Returns the part of the membership table that belongs in a checkpoint.</summary>
     public MembershipMessage Counts()
     {
-        IEnumerable<WorkerEntry> trained = _shared.RefreshView().All.Where(entry => entry.HasStepped).Take(MembershipFormat.MaxEntries);
+        IEnumerable<WorkerEntry> trained = shared.RefreshView().All.Where(entry => entry.HasStepped).Take(MembershipFormat.MaxEntries);
         return new([.. trained.Select(entry => (CountsOf(entry), 0))], null, null) { Age = _ageAtLastStep };
     }
 
@@ -86,17 +75,17 @@ internal sealed class LifetimeCounts
         // The age already includes one start-up. Another one would count as time in which the workers should have trained.
         lock (_lock)
         {
-            _ownBeginning = _endpoint.Now - age;
+            _ownBeginning = endpoint.Now - age;
             MarkBegunBy(_ownBeginning);
         }
 
         _ageAtLastStep = age;
         if (id != 0)
-            _identity.Restore(id);
+            ownHeader.Restore(id);
     }
 
     /// <summary>Adds what the description of a run knows about its workers and its checkpoints.</summary>
-    public void Restore(MembershipMessage saved) => _shared.Edit(table =>
+    public void Restore(MembershipMessage saved) => shared.Edit(table =>
     {
         foreach ((WorkerEntry entry, _) in saved.Entries)
             table.Restore(entry);
@@ -104,13 +93,13 @@ internal sealed class LifetimeCounts
     });
 
     /// <inheritdoc cref="MembershipTable.Recount"/>
-    public void Recount(int rank, long steps, long samples) => _shared.Edit(table => table.Recount(rank, steps, samples));
+    public void Recount(int rank, long steps, long samples) => shared.Edit(table => table.Recount(rank, steps, samples));
 
     /// <inheritdoc cref="MembershipTable.AwaitRestored"/>
-    public void AwaitRestored() => _shared.Edit(table => table.AwaitRestored());
+    public void AwaitRestored() => shared.Edit(table => table.AwaitRestored());
 
     /// <inheritdoc cref="MembershipTable.ForgetRestored"/>
-    public void ForgetRestored() => _shared.Edit(table => table.ForgetRestored(_endpoint.IsConnected));
+    public void ForgetRestored() => shared.Edit(table => table.ForgetRestored(endpoint.IsConnected));
 
     private WorkerEntry CountsOf(WorkerEntry entry) => new(entry.Name, entry.Rank)
     {
@@ -130,9 +119,9 @@ internal sealed class LifetimeCounts
     /// <summary>Returns true for this process before its first step, and for a worker that was merged into this model.</summary>
     private bool HasNothingToLose(WorkerEntry entry)
     {
-        if (entry.Id == _endpoint.Id && !_shared.Use(table => table.HasStepped))
+        if (entry.Id == endpoint.Id && !shared.Use(table => table.HasStepped))
             return true;
-        if (_shared.View.Self is not { HoldsModel: true, Announced: { } final })
+        if (shared.View.Self is not { HoldsModel: true, Announced: { } final })
             return false;
         return final.Shares.TryGetValue(entry.Id, out FinalShare share) && share.Contribution == Contribution.Merged;
     }

@@ -9,18 +9,11 @@ namespace Dpwa.Membership;
 /// Workers of different runs can meet at the same addresses, for example in a sweep. Every message therefore carries these
 /// values as a <see cref="SenderHeader"/>, which the receiver compares with its own.
 /// </remarks>
-internal sealed class OwnHeader
+internal sealed class OwnHeader(RpcEndpoint endpoint, byte number, RunPrecedence precedence)
 {
-    private readonly RpcEndpoint _endpoint;
     private readonly Lock _lock = new();
-    private RunId _id;
+    private RunId _id = DrawId(endpoint, number, precedence);
     private PlanTerms _terms;
-
-    public OwnHeader(RpcEndpoint endpoint, byte number, RunPrecedence precedence)
-    {
-        _endpoint = endpoint;
-        _id = DrawId(number, precedence);
-    }
 
     /// <summary>The ID of the run. It can change until the workers have agreed on one.</summary>
     public RunId Id
@@ -80,7 +73,7 @@ internal sealed class OwnHeader
     {
         lock (_lock)
         {
-            _id = DrawId(_id.NextNumber, RunPrecedence.Drawn);
+            _id = DrawId(endpoint, _id.NextNumber, RunPrecedence.Drawn);
             _terms = default;
         }
     }
@@ -106,5 +99,6 @@ internal sealed class OwnHeader
     }
 
     /// <summary>Returns a random ID. Its lowest bit is set, because the value 0 stands for a tool.</summary>
-    private RunId DrawId(byte number, RunPrecedence precedence) => new(_endpoint.Nonce(number) | 1, number, precedence);
+    private static RunId DrawId(RpcEndpoint endpoint, byte number, RunPrecedence precedence) =>
+        new(endpoint.Nonce(number) | 1, number, precedence);
 }

@@ -1,5 +1,6 @@
 using Dpwa.FinalMerge;
 using Dpwa.Join;
+using Dpwa.Peers;
 using Dpwa.Progress;
 using Dpwa.Transport;
 
@@ -7,7 +8,7 @@ namespace Dpwa.Methods;
 
 /// <summary>A gossip method, as the rest of the worker sees it. A method owns its state and its messages.</summary>
 /// <remarks>The training thread calls the members that read or change the live model. Any thread may call the others.</remarks>
-internal interface IMethod : IPeerUpdates, ICatchUp, IDisposable
+internal interface IMethod : IPeerUpdates, IDisposable
 {
     /// <summary>The name of the method that is in use.</summary>
     string Name { get; }
@@ -26,6 +27,9 @@ internal interface IMethod : IPeerUpdates, ICatchUp, IDisposable
 
     /// <summary>Replaces the live model with the one that the late join has copied.</summary>
     void TakeJoinedModel();
+
+    /// <summary>Starts to copy a source's model in the background, while the worker trains.</summary>
+    void CatchUpFrom(PeerRecord source);
 
     /// <summary>Records that the program has loaded weights during the training.</summary>
     void WeightsLoaded()

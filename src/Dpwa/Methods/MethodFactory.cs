@@ -5,23 +5,26 @@ using Dpwa.Methods.OneWay;
 using Dpwa.Methods.Pairwise;
 using Dpwa.Methods.Pull;
 using Dpwa.Methods.Sparse;
+using Dpwa.Policies;
 using Dpwa.Reconciliation;
+using Dpwa.Replication;
+using Dpwa.Transport;
 
 namespace Dpwa.Methods;
 
-/// <summary>Creates the method that the options name.</summary>
+/// <summary>Creates the method that the options name, and wires its parts.</summary>
 internal static class MethodFactory
 {
     public static IMethod Create(MethodParts parts)
     {
         DpwaOptions options = parts.Context.Options;
         if (options.CustomMethod?.Invoke() is { } custom)
-            return OneWayWiring.Create(parts, custom, custom.RequiresCommonModel ? MethodKind.CommonModel : MethodKind.AnyLag);
+            return CreateOneWay(parts, custom, custom.RequiresCommonModel ? MethodKind.CommonModel : MethodKind.AnyLag);
 
         return GossipMethods.Resolve(options, parts.Replica.Layout.PayloadLength) switch
         {
             GossipMethods.Sparse => CreateSparse(parts),
-            GossipMethods.GoSgd => OneWayWiring.Create(parts, new GoSgd(), MethodKind.Averaging),
+            GossipMethods.GoSgd => CreateOneWay(parts, new GoSgd(), MethodKind.Averaging),
             GossipMethods.Pull => CreatePull(parts),
             _ => CreateAdPsgd(parts),
         };
@@ -56,7 +59,47 @@ internal static class MethodFactory
     private static OneWayHost CreateSparse(MethodParts parts)
     {
         parts.Heartbeats.OwnHeader.Method = AnnouncedMethod.Sparse;
-        return OneWayWiring.Create(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), MethodKind.Sparse);
+        return CreateOneWay(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), MethodKind.Sparse);
+    }
+
+    private static OneWayHost CreateOneWay(MethodParts parts, OneWayMethod method, MethodKind kind)
+    {
+        // If all workers have nearly the same anchor, the final merge needs only their residuals, and a copy can come from several.
+        bool sharesAnchor = kind == MethodKind.Sparse;
+        WorkerContext context = parts.Context;
+        Replica replica = parts.Replica;
+        ReplicaLedgers ledgers = parts.Ledgers;
+        WorkerPolicies policies = parts.Policies;
+        LiveModel live = parts.Live;
+        ledgers.Method = kind;
+
+        var publisher = new Publisher(context, ledgers, policies, live, parts.Contacts);
+        var runner = new MethodRunner(context, replica, policies, publisher, method, sharesAnchor);
+        var staging = new BlockStaging(context, policies, live, runner);
+        var presence = new PeerPresence(context, parts.Heartbeats, ledgers, runner, sharesAnchor);
+        var copies = new CopyDecision(context, ledgers, parts.Comparison);
+        var download = new AnchorDownload(
+            context, replica, ledgers, parts.Comparison, parts.Transfer, parts.Decisions, parts.Results, parts.Handover, runner,
+            sharesAnchor);
+        var receiver = new PacketReceiver(
+            context, ledgers, policies, parts.Decisions, parts.Results, runner, publisher, download, copies, presence);
+
+        var owner = new StreamOwner(method.Name, receiver.Receive, parts.Contacts);
+        var streams = new OneWayStreams(context, runner, presence, () => parts.CreateStreams(owner), sharesAnchor);
+        var replacement = new AnchorReplacement(
+            context, parts.Heartbeats, replica, live, policies, runner, staging, download, copies, presence, streams);
+        var end = new OneWayEnd(
+            context, parts.Heartbeats, replica, live, runner, staging, download, replacement, presence, streams, sharesAnchor);
+
+        long weights = replica.Layout.ElementsOf(TensorRole.Parameter);
+        return new OneWayHost(
+            context, ledgers, live, parts.Decisions, parts.Results, parts.Steps, runner, staging, download, replacement, copies, presence,
+            streams, end)
+        {
+            Name = method.Name,
+            Join = new MethodJoin(download.CopyAsync, peer => method.RequiresCommonModel && copies.CatchesUpWith(peer)),
+            Advice = sharesAnchor ? new LinkAdvice(context, parts.Heartbeats, policies, weights) : null,
+        };
     }
 
     private static AdPsgdMethod CreateAdPsgd(MethodParts parts)

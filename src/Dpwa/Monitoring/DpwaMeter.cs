@@ -88,7 +88,7 @@ internal static class DpwaMeter
     public static void Updated(string worker, in UpdateResult result)
     {
         KeyValuePair<string, object?> tag = Of(worker);
-        Wait.Record(result.Waited.TotalSeconds, tag, new("dpwa.outcome", OutcomeNames.Of(result.Outcome)));
+        Wait.Record(result.Waited.TotalSeconds, tag, new("dpwa.outcome", result.Outcome.MetricName()));
         if (result.Outcome != UpdateOutcome.Averaged)
             return;
         Exchange.Record(result.Transfer.TotalSeconds, tag);

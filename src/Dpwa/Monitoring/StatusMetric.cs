@@ -61,7 +61,7 @@ internal sealed record StatusMetric(
             "{exchange}",
             "The number of ended steps, by outcome.",
             "dpwa.outcome",
-            (s, _) => s.Outcomes.Zip(OutcomeNames.All, (count, name) => new StatusReading(count, name))),
+            (s, _) => s.Outcomes.Zip(UpdateOutcomes.MetricNames, (count, name) => new StatusReading(count, name))),
         new(
             "dpwa.network.io",
             StatusMetricKind.Counter,

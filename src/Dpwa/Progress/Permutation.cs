@@ -10,22 +10,15 @@ namespace Dpwa.Progress;
 /// A Feistel network permutes the next power of four, and is applied again until the result is below the size. See Black and Rogaway,
 /// "Ciphers with Arbitrary Finite Domains", 2002.
 /// </remarks>
-internal readonly struct Permutation
+internal readonly struct Permutation(long size, params ReadOnlySpan<long> key)
 {
     // Small halves need more rounds than the usual four, and a few bits at least, for all orders to be about equally likely.
     private const int Rounds = 8;
     private const int MinHalfBits = 3;
 
-    private readonly ulong _size;
-    private readonly ulong _key;
-    private readonly int _halfBits;
-
-    public Permutation(long size, params ReadOnlySpan<long> key)
-    {
-        _size = (ulong)size;
-        _key = XxHash3.HashToUInt64(MemoryMarshal.AsBytes(key));
-        _halfBits = Math.Max(MinHalfBits, BitOperations.Log2((ulong)Math.Max(1, size - 1)) / 2 + 1);
-    }
+    private readonly ulong _size = (ulong)size;
+    private readonly ulong _key = XxHash3.HashToUInt64(MemoryMarshal.AsBytes(key));
+    private readonly int _halfBits = Math.Max(MinHalfBits, BitOperations.Log2((ulong)Math.Max(1, size - 1)) / 2 + 1);
 
     /// <summary>Returns the number at a position, which must be below the size.</summary>
     public long this[long position]

@@ -78,6 +78,9 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
         };
     }
 
+    /// <summary>Returns true if a header comes from the same training of the program as this model, with the same settings.</summary>
+    public bool IsOfSameTraining(in SenderHeader header) => header.Run.Number == Offer.Run && header.ConflictWith(Header) is null;
+
     public ValueTask SendAsync(ICall call) => call.AnswerAsync(new RawMessage(MessageType.Manifest), Encode());
 
     public byte[] Encode() => Protobuf.Encode(ToSchema());

@@ -53,6 +53,14 @@ internal sealed partial class DurableFile : IDisposable
     /// <summary>Whether the file has replaced an earlier one.</summary>
     public bool IsInPlace { get; private set; }
 
+    /// <summary>Writes a file whose content is at hand, and replaces an earlier one.</summary>
+    public static void Write(string path, ReadOnlySpan<byte> content)
+    {
+        using var file = new DurableFile(path);
+        file.Stream.Write(content);
+        file.Commit();
+    }
+
     /// <summary>Completes the file and replaces an earlier one.</summary>
     /// <param name="flush">false if the file need not survive a power failure, which saves the wait for the disk.</param>
     public void Commit(bool flush = true)

@@ -48,7 +48,7 @@ internal sealed class TrainingLoop
     public PlanText Text { get; private set; }
 
     /// <summary>Measures the machine's processors; null in a simulation.</summary>
-    public IProcessorMeter? Processors { get; init; }
+    public ProcessorMeter? Processors { get; init; }
 
     /// <summary>Times the steps; null outside the training.</summary>
     public LoopTimer? Timer { get; private set; }

@@ -21,9 +21,6 @@ internal interface ICall
     /// <summary>Whether the two sides read each other's snapshots instead of sending them.</summary>
     bool SharesMemory { get; }
 
-    /// <summary>The time at which payload bytes have last arrived, which shows other threads that a transfer makes progress.</summary>
-    TimeSpan ReceivedAt { get; }
-
     /// <summary>Moves the payloads that follow the response.</summary>
     IPayloadTransfer Transfer { get; }
 

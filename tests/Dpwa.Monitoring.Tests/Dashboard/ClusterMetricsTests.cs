@@ -99,7 +99,7 @@ public sealed partial class ClusterMetricsTests
     public void The_Grafana_dashboard_leaves_out_exactly_the_outcomes_that_are_neither_a_success_nor_a_failure()
     {
         IEnumerable<string> neutral = Enum.GetValues<UpdateOutcome>()
-            .Where(outcome => outcome is not UpdateOutcome.Averaged && !outcome.IsFailure()).Select(OutcomeNames.Of);
+            .Where(outcome => outcome is not UpdateOutcome.Averaged && !outcome.IsFailure()).Select(UpdateOutcomes.MetricName);
         string filter = string.Join(' ', GrafanaQueries()).Split("dpwa_outcome!~\"")[1].Split('"')[0];
         Assert.Equal(neutral.Order(StringComparer.Ordinal), filter.Split('|').Order(StringComparer.Ordinal));
     }

@@ -66,7 +66,7 @@ public sealed partial class CouplingTests : IDisposable
         IEnumerable<string> takers = _library.Types
             .Where(type => type.Methods.SelectMany(method => method.Parameters).Any(given => bags.Contains(given.ParameterType.FullName)))
             .Select(type => type.Name);
-        Assert.Equal(["BoundParts", "MethodFactory", "OneWayWiring", "TrainerWiring", "WorkerParts"], takers.Order(StringComparer.Ordinal));
+        Assert.Equal(["BoundParts", "MethodFactory", "TrainerWiring", "WorkerParts"], takers.Order(StringComparer.Ordinal));
     }
 
     public void Dispose() => _library.Dispose();

@@ -33,7 +33,7 @@ internal sealed class LiveCluster : IAsyncDisposable
                     .Select(i => $"  - {{ name: w{i}, host: 127.0.0.1, port: {(port + i - 1).ToString(CultureInfo.InvariantCulture)} }}"),
             ]);
         _options = DpwaOptions.Load(Config);
-        _watch = Operator.Of(_options, TimeSpan.FromSeconds(10)).Watch();
+        _watch = ClusterWatch.Of(Operator.Of(_options, TimeSpan.FromSeconds(10)));
     }
 
     public string Address => _server!.Address.AbsoluteUri;

@@ -313,8 +313,8 @@ internal sealed class WorkerProcess
 
     private WorkerOutcome OutcomeOf(int exitCode)
     {
-        if (_group.Killing.IsCancellationRequested && exitCode == ExitCodes.BySignal(Libc.SigKill)) return WorkerOutcome.Killed;
-        if (_group.StopSignal is { } signal && (exitCode == 0 || exitCode == ExitCodes.BySignal(signal))) return WorkerOutcome.Stopped;
+        if (_group.Killing.IsCancellationRequested && exitCode == ExitCode.BySignal(Libc.SigKill)) return WorkerOutcome.Killed;
+        if (_group.StopSignal is { } signal && (exitCode == 0 || exitCode == ExitCode.BySignal(signal))) return WorkerOutcome.Stopped;
         if (exitCode != 0) return WorkerOutcome.Failed;
         if (Has(WorkerMark.RanTwoPrograms)) return WorkerOutcome.RanTwoPrograms;
         if (Has(WorkerMark.CannotJoin)) return WorkerOutcome.Rejected;

@@ -1,5 +1,8 @@
 using System.Collections;
+using System.Collections.Concurrent;
 using System.Text.RegularExpressions;
+using Dpwa.Monitoring;
+using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Configuration.Launchers;
 
@@ -40,6 +43,7 @@ internal static partial class KnownVariables
     ];
 
     private static readonly HashSet<string> All = [.. OfUsers, .. OfLauncher, .. OfDevelopers];
+    private static readonly ConcurrentDictionary<string, bool> Logged = new(StringComparer.Ordinal);
 
     public static bool Contains(string name) => All.Contains(name) || name.StartsWith(TestPrefix, StringComparison.Ordinal);
 
@@ -59,6 +63,16 @@ internal static partial class KnownVariables
     {
         string[] warned = (environment[WarnedVariable] as string)?.Split(',') ?? [];
         return FindUnknown(environment).Except(warned).Where(name => name != key?.Environment).Select(Describe);
+    }
+
+    /// <summary>Logs each warning of this process only once, also if the program trains several times.</summary>
+    public static void WarnOnce(ClusterKeySource? key, ILogger log)
+    {
+        foreach (string warning in Warnings(Environment.GetEnvironmentVariables(), key))
+        {
+            if (Logged.TryAdd(warning, true))
+                log.UnknownVariable(warning);
+        }
     }
 
     /// <summary>The value is left out, because it may be a token or a key.</summary>

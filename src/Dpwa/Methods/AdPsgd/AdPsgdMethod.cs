@@ -18,22 +18,16 @@ namespace Dpwa.Methods.AdPsgd;
 /// a sync, which adds the results of finished swaps to the live model and publishes that. If the model is on a device that
 /// can queue copies, a <see cref="SyncJob"/> usually does this without blocking the training thread.
 /// </remarks>
-internal sealed class AdPsgdMethod : IMethod
+internal sealed class AdPsgdMethod(
+    WorkerContext context, Replica replica, LiveModel live, WorkerPolicies policies, DecisionLog decisions, StepResults results,
+    LocalSteps steps, SnapshotSwap swaps, StepExchange exchange, SnapshotCatchUp catchUp) : IMethod
 {
-    private readonly WorkerContext _context;
-    private readonly WorkerPolicies _policies;
-    private readonly DecisionLog _decisions;
-    private readonly StepResults _results;
-    private readonly LocalSteps _steps;
-    private readonly SnapshotCatchUp _catchUp;
-    private readonly LiveModel _live;
-    private readonly Replica _replica;
-    private readonly Action _beginExchange;
-    private readonly Func<bool> _hasExchanged;
+    private readonly Action _beginExchange = exchange.Begin;
+    private readonly Func<bool> _hasExchanged = () => !exchange.IsUnderWay;
 
     // Both are null unless the model is on a device that can queue copies.
-    private readonly SyncJob? _job;
-    private readonly StagingQueue? _staging;
+    private readonly SyncJob? _job = CreateJob(replica, live, swaps);
+    private readonly StagingQueue? _staging = live.Queue;
 
     /// <summary>The number of exchanges that the last step has started early, in place of the next step's.</summary>
     private int _earlyExchanges;
@@ -41,51 +35,26 @@ internal sealed class AdPsgdMethod : IMethod
 
     private bool _hasSeenNonIid;
 
-    public AdPsgdMethod(
-        WorkerContext context, Replica replica, LiveModel live, WorkerPolicies policies, DecisionLog decisions, StepResults results,
-        LocalSteps steps, SnapshotSwap swaps, StepExchange exchange, SnapshotCatchUp catchUp)
-    {
-        _context = context;
-        _replica = replica;
-        _live = live;
-        _policies = policies;
-        _decisions = decisions;
-        _results = results;
-        _steps = steps;
-        _catchUp = catchUp;
-        Swaps = swaps;
-        Exchange = exchange;
-        _hasExchanged = () => !Exchange.IsUnderWay;
-        _beginExchange = Exchange.Begin;
-
-        _staging = _live.Queue;
-        if (_staging is null)
-            return;
-        _job = new SyncJob(replica, live, _staging.Device);
-        _staging.Use(_job);
-        Swaps.Applied = () => _staging.Refresh(_job);
-    }
-
     public string Name => GossipMethods.AdPsgd;
 
-    public SnapshotSwap Swaps { get; }
+    public SnapshotSwap Swaps { get; } = swaps;
 
-    public StepExchange Exchange { get; }
+    public StepExchange Exchange { get; } = exchange;
 
-    public bool IsExchanging => Exchange.IsUnderWay || Swaps.IsAnswering || _catchUp.IsActive;
+    public bool IsExchanging => Exchange.IsUnderWay || Swaps.IsAnswering || catchUp.IsActive;
 
-    private bool IsSyncDue => _replica.HasRemoteUpdates || _steps.ExchangesNext;
+    private bool IsSyncDue => replica.HasRemoteUpdates || steps.ExchangesNext;
 
     public void BeginStep(double loss)
     {
         // After a final merge, the shared state has the last plan's ledger. That is complete, and would outrank every peer's.
-        if (_replica.Newest is null || !Swaps.IsAccepting)
+        if (replica.Newest is null || !Swaps.IsAccepting)
         {
-            _live.Sync();
+            live.Sync();
             Swaps.Accept(true);
         }
 
-        bool isLocalStep = !_steps.Begin();
+        bool isLocalStep = !steps.Begin();
         bool hasExchangedEarly = _earlyExchanges > 0;
         _earlyExchanges = 0;
         if (isLocalStep || hasExchangedEarly)
@@ -102,7 +71,7 @@ internal sealed class AdPsgdMethod : IMethod
     public async ValueTask<UpdateResult?> EndStepAsync(double loss, WaitUntil wait, TimeSpan limit)
     {
         UpdateOutcome quiet = Exchange.IsUnderWay ? UpdateOutcome.InProgress : UpdateOutcome.Skipped;
-        UpdateResult result = _results.Take(StepResults.Nothing(quiet));
+        UpdateResult result = results.Take(StepResults.Nothing(quiet));
         bool isRestored = ShareProgress();
         while (TimeForEarlyExchange() is { } time)
         {
@@ -112,20 +81,20 @@ internal sealed class AdPsgdMethod : IMethod
         }
 
         WarnOfBatchNorm();
-        _decisions.Stepped();
+        decisions.Stepped();
         return result with { ModelWasReplaced = isRestored };
     }
 
-    public void TakeJoinedModel() => _live.Sync();
+    public void TakeJoinedModel() => live.Sync();
 
-    public void CatchUpFrom(PeerRecord source) => _catchUp.Begin(source);
+    public void CatchUpFrom(PeerRecord source) => catchUp.Begin(source);
 
-    public void WeightsLoaded() => _replica.WeightsLoaded();
+    public void WeightsLoaded() => replica.WeightsLoaded();
 
     /// <summary>Applies what peers have contributed to the shared state since the last step, if anything.</summary>
     public void ApplyRemoteUpdates()
     {
-        if (_replica.HasRemoteUpdates)
+        if (replica.HasRemoteUpdates)
             ShareProgress();
     }
 
@@ -134,18 +103,18 @@ internal sealed class AdPsgdMethod : IMethod
         if (TryPublishConstrained())
             return LastModel.StopsGossiping;
 
-        SyncResult result = _live.Sync();
+        SyncResult result = live.Sync();
         if (result.IsFinite)
             return result.IsPublished ? LastModel.KeepsGossiping : null;
 
         // The model was not finite. The sync has restored it if that is enabled and there is a shared state.
-        return _live.Recovers && _replica.Newest is not null ? LastModel.KeepsGossiping : LastModel.NotFinite;
+        return live.Recovers && replica.Newest is not null ? LastModel.KeepsGossiping : LastModel.NotFinite;
     }
 
     public void StopUpdates()
     {
         Swaps.Accept(false);
-        _catchUp.Cancel();
+        catchUp.Cancel();
     }
 
     public ValueTask AnswerAsync(ICall call) =>
@@ -153,48 +122,58 @@ internal sealed class AdPsgdMethod : IMethod
 
     public void Dispose() => _job?.Drop(isLost: false);
 
+    private static SyncJob? CreateJob(Replica replica, LiveModel live, SnapshotSwap swaps)
+    {
+        if (live.Queue is not { } staging)
+            return null;
+        var job = new SyncJob(replica, live, staging.Device);
+        staging.Use(job);
+        swaps.Applied = () => staging.Refresh(job);
+        return job;
+    }
+
     /// <summary>Publishes the model as it is if the program has applied a constraint that averaging would undo.</summary>
     private bool TryPublishConstrained()
     {
         // If a step was local or has not been read from the device, a change since the last sync may be ordinary training.
-        if (_context.Options.ExchangeEvery != 1 || _staging is { HasSkippedStep: true })
+        if (context.Options.ExchangeEvery != 1 || _staging is { HasSkippedStep: true })
             return false;
-        return _live.TryPublishConstrained();
+        return live.TryPublishConstrained();
     }
 
     /// <summary>Shares the progress of a step. Returns true if the model was not finite and has been replaced.</summary>
     private bool ShareProgress()
     {
         // Before the first step, there is no shared state. UpdateSend creates it, because that may copy a peer's model first.
-        if (_replica.Newest is null || !IsSyncDue)
+        if (replica.Newest is null || !IsSyncDue)
             return false;
         if (TryQueueSync())
             return false;
 
-        bool isFinite = _live.Sync().IsFinite;
+        bool isFinite = live.Sync().IsFinite;
         _job?.HasFoundNotFinite = false;
-        return !isFinite && _live.Recovers;
+        return !isFinite && live.Recovers;
     }
 
     /// <summary>Leaves this step's sync to the device. Returns false if the training thread must do it.</summary>
     private bool TryQueueSync()
     {
-        bool mayQueue = _job is { Fits: true } && !_live.HasInfinities && _policies.NextWait() is null;
+        bool mayQueue = _job is { Fits: true } && !live.HasInfinities && policies.NextWait() is null;
         if (!mayQueue)
         {
-            _decisions.StagesAsynchronously = false;
+            decisions.StagesAsynchronously = false;
             return false;
         }
 
         // A rare event needs the training thread for one sync, which the log does not report as a change of the mode. A NaN is
         // such an event, and the device's job finds it one or two steps late.
-        if (_job!.HasFoundNotFinite || _live.HasLostStep || _replica.NeedsSync)
+        if (_job!.HasFoundNotFinite || live.HasLostStep || replica.NeedsSync)
         {
-            _decisions.StagesAsynchronously = true;
+            decisions.StagesAsynchronously = true;
             return false;
         }
 
-        _decisions.StagesAsynchronously = _staging!.TryStart();
+        decisions.StagesAsynchronously = _staging!.TryStart();
         if (!_staging.IsRunning)
             return false;
         return _staging.TryQueue();
@@ -206,10 +185,10 @@ internal sealed class AdPsgdMethod : IMethod
     /// </summary>
     private TimeSpan? TimeForEarlyExchange()
     {
-        TimeSpan waited = _earlyExchanges == 0 ? TimeSpan.Zero : _context.Now - _firstEarlyExchangeAt;
-        if (_policies.NextWait(_earlyExchanges, waited) is not { } wait)
+        TimeSpan waited = _earlyExchanges == 0 ? TimeSpan.Zero : context.Now - _firstEarlyExchangeAt;
+        if (policies.NextWait(_earlyExchanges, waited) is not { } wait)
             return null;
-        if (Exchange.IsUnderWay || !_steps.ExchangesNext || _context.IsClosing)
+        if (Exchange.IsUnderWay || !steps.ExchangesNext || context.IsClosing)
             return null;
         return wait;
     }
@@ -217,17 +196,17 @@ internal sealed class AdPsgdMethod : IMethod
     private void BeginEarlyExchange()
     {
         if (_earlyExchanges == 0)
-            _firstEarlyExchangeAt = _context.Now;
+            _firstEarlyExchangeAt = context.Now;
         _earlyExchanges++;
         Exchange.Begin();
     }
 
     private void WarnOfBatchNorm()
     {
-        if (_hasSeenNonIid || !_policies.IsNonIid)
+        if (_hasSeenNonIid || !policies.IsNonIid)
             return;
         _hasSeenNonIid = true;
-        if (_replica.Layout.Tensors.Any(static tensor => tensor.IsNeverNegative))
-            _context.Log.BatchNormWithOwnData();
+        if (replica.Layout.Tensors.Any(static tensor => tensor.IsNeverNegative))
+            context.Log.BatchNormWithOwnData();
     }
 }

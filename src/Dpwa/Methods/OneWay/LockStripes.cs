@@ -29,38 +29,28 @@ internal readonly record struct StripeMap(int Count, int StripeBits)
 /// blocks, its own lock and its own <see cref="WeightBlock"/>.
 /// </summary>
 /// <remarks>N does not depend on the machine, so a simulation, which has only one thread, is the same everywhere.</remarks>
-internal sealed class LockStripes
+internal sealed class LockStripes(WorkerContext context, StripeMap map, Func<WeightBlock> create)
 {
     /// <summary>Fewer blocks take less time than waking other threads.</summary>
     private const int MinParallelBlocks = 128;
 
-    private readonly WorkerContext _context;
-    private readonly StripeMap _map;
-    private readonly (Lock Lock, WeightBlock Block)[] _stripes;
-    private readonly Action<int> _runStripe;
+    private readonly (Lock Lock, WeightBlock Block)[] _stripes = [.. Enumerable.Range(0, map.Count).Select(_ => (new Lock(), create()))];
+    private Action<int>? _runStripe;
     private (List<int> Blocks, Action<int> Action) _work;
 
-    public LockStripes(WorkerContext context, StripeMap map, Func<WeightBlock> create)
-    {
-        _map = map;
-        _context = context;
-        _stripes = [.. Enumerable.Range(0, map.Count).Select(_ => (new Lock(), create()))];
-        _runStripe = RunStripe;
-    }
-
     /// <summary>Returns the <see cref="WeightBlock"/> of a block's stripe, which the caller has locked.</summary>
-    public WeightBlock this[int block] => _stripes[_map.Of(block)].Block;
+    public WeightBlock this[int block] => _stripes[map.Of(block)].Block;
 
     /// <summary>Locks the stripe of a block.</summary>
-    public Lock.Scope Enter(int block) => _stripes[_map.Of(block)].Lock.EnterScope();
+    public Lock.Scope Enter(int block) => _stripes[map.Of(block)].Lock.EnterScope();
 
     /// <summary>Calls an action with each position in a list of blocks, on several threads. One thread at a time may call this.</summary>
     /// <remarks>It takes no lock, so the action must lock the stripe of its block.</remarks>
     public void ForEach(List<int> blocks, Action<int> action)
     {
         _work = (blocks, action);
-        bool isWorthThreads = blocks.Count >= MinParallelBlocks && _stripes.Length > 1 && _context.Options.Policies.ParallelVisits;
-        if (isWorthThreads && _context.TryRunInParallel(_stripes.Length, _runStripe))
+        bool isWorthThreads = blocks.Count >= MinParallelBlocks && _stripes.Length > 1 && context.Options.Policies.ParallelVisits;
+        if (isWorthThreads && context.TryRunInParallel(_stripes.Length, _runStripe ??= RunStripe))
             return;
         for (int i = 0; i < blocks.Count; i++)
             action(i);
@@ -79,7 +69,7 @@ internal sealed class LockStripes
         (List<int> blocks, Action<int> action) = _work;
         for (int i = 0; i < blocks.Count; i++)
         {
-            if (_map.Of(blocks[i]) == stripe)
+            if (map.Of(blocks[i]) == stripe)
                 action(i);
         }
     }

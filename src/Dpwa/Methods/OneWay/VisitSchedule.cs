@@ -7,7 +7,10 @@ namespace Dpwa.Methods.OneWay;
 /// A <i>round</i> is the list of blocks that a step visits. Each block is due once in the method's interval, unless that takes too much
 /// time. A block is <i>idle</i> if its last visit has found next to nothing to publish, and leaves its budget to the others.
 /// </remarks>
-internal sealed class VisitSchedule
+/// <param name="blocks">The blocks.</param>
+/// <param name="interval">The number of steps in which each block should be visited.</param>
+/// <param name="first">The position to start at. Workers that start at different blocks rarely publish the same weights.</param>
+internal sealed class VisitSchedule(Piece[] blocks, int interval, int first)
 {
     /// <summary>A round of up to this many values is always allowed. It takes a few milliseconds.</summary>
     private const long MinValues = 1 << 20;
@@ -21,17 +24,15 @@ internal sealed class VisitSchedule
     /// <summary>The fractional parts of its multiples are spread evenly, so sorting by them scatters the ranges.</summary>
     private const double GoldenRatio = 1.618033988749895;
 
-    private readonly Piece[] _blocks;
-    private readonly int _interval;
-    private readonly long _values;
+    private readonly long _values = blocks.Sum(block => (long)block.Count);
 
     /// <summary>The order of the visits. It scatters the ranges, so that every round has its share of the idle blocks.</summary>
-    private readonly int[] _order;
+    private readonly int[] _order = Scatter(blocks.Length, range: 1 + blocks.Length / Ranges);
 
-    private readonly (int Step, bool IsIdle)[] _lastVisits;
+    private readonly (int Step, bool IsIdle)[] _lastVisits = new (int, bool)[blocks.Length];
 
     /// <summary>The position in <see cref="_order"/> at which the next round starts.</summary>
-    private int _next;
+    private int _next = first;
     private int _steps;
     private int _creditedSteps;
 
@@ -44,25 +45,11 @@ internal sealed class VisitSchedule
     private double _equalShare;
     private double _activeShare;
 
-    /// <param name="blocks">The blocks.</param>
-    /// <param name="interval">The number of steps in which each block should be visited.</param>
-    /// <param name="first">The position to start at. Workers that start at different blocks rarely publish the same weights.</param>
-    public VisitSchedule(Piece[] blocks, int interval, int first)
-    {
-        int range = 1 + blocks.Length / Ranges;
-        _blocks = blocks;
-        _interval = interval;
-        _next = first;
-        _values = blocks.Sum(block => (long)block.Count);
-        _order = [.. Enumerable.Range(0, blocks.Length).OrderBy(block => block / range * GoldenRatio % 1)];
-        _lastVisits = new (int, bool)[blocks.Length];
-    }
-
     /// <summary>The recent number of steps between two visits of a block.</summary>
     public double StepsPerVisit { get; private set; }
 
     /// <summary>Whether the visits are much rarer than even the buffers of a device, a sixteenth of the model, explain.</summary>
-    public bool IsBehind => StepsPerVisit > _interval + 16;
+    public bool IsBehind => StepsPerVisit > interval + 16;
 
     /// <summary>Counts a step that is not local. Any thread may call it.</summary>
     public void Step() => Interlocked.Increment(ref _steps);
@@ -75,7 +62,7 @@ internal sealed class VisitSchedule
     public void Plan(List<int> round, bool hasRoom, TimeSpan time, Func<int, bool> tryClaim)
     {
         int steps = Volatile.Read(ref _steps);
-        _credit = Math.Min(_values, _credit + (double)(steps - _creditedSteps) * _values / _interval);
+        _credit = Math.Min(_values, _credit + (double)(steps - _creditedSteps) * _values / interval);
         _creditedSteps = steps;
         if (!hasRoom && _credit < _values)
             return;
@@ -88,7 +75,7 @@ internal sealed class VisitSchedule
             if (!tryClaim(block))
                 break;
             round.Add(block);
-            values += _blocks[block].Count;
+            values += blocks[block].Count;
             _next = (_next + 1) % _order.Length;
         }
 
@@ -111,8 +98,8 @@ internal sealed class VisitSchedule
         bool wasIdle = _lastVisits[block].IsIdle;
         _lastVisits[block].IsIdle = isIdle;
         if (isIdle)
-            return _blocks[block].Count * (IdleShare * _equalShare);
-        return _blocks[block].Count * (wasIdle ? _equalShare : _activeShare);
+            return blocks[block].Count * (IdleShare * _equalShare);
+        return blocks[block].Count * (wasIdle ? _equalShare : _activeShare);
     }
 
     /// <summary>Records the duration of a round. A slow one counts only a little, because it may be due to a busy machine.</summary>
@@ -120,7 +107,7 @@ internal sealed class VisitSchedule
     {
         foreach (int block in round)
         {
-            StepsPerVisit += (StepsSinceVisit(block) - StepsPerVisit) * Math.Min(1, 2.0 / _blocks.Length);
+            StepsPerVisit += (StepsSinceVisit(block) - StepsPerVisit) * Math.Min(1, 2.0 / blocks.Length);
             _lastVisits[block].Step = Volatile.Read(ref _steps);
         }
 
@@ -150,9 +137,11 @@ internal sealed class VisitSchedule
         foreach (int block in round)
         {
             if (withIdle || !_lastVisits[block].IsIdle)
-                values += _blocks[block].Count;
+                values += blocks[block].Count;
         }
 
         return values;
     }
+
+    private static int[] Scatter(int count, int range) => [.. Enumerable.Range(0, count).OrderBy(block => block / range * GoldenRatio % 1)];
 }

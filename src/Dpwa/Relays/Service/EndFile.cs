@@ -67,9 +67,7 @@ internal sealed class EndFile
                 return true;
             try
             {
-                using var file = new DurableFile(_path);
-                file.Stream.Write(current);
-                file.Commit();
+                DurableFile.Write(_path, current);
             }
             catch (Exception e)
             {

@@ -28,9 +28,7 @@ internal sealed class GenerationFile(string path)
     private ulong Create()
     {
         ulong id = BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong))) | 1;
-        using var file = new DurableFile(path);
-        file.Stream.Write(Encoding.ASCII.GetBytes($"{id:x16}\n"));
-        file.Commit();
+        DurableFile.Write(path, Encoding.ASCII.GetBytes($"{id:x16}\n"));
         return id;
     }
 }

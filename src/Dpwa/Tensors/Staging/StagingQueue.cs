@@ -55,10 +55,9 @@ internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
     /// <summary>Whether the last step found no job ready, so that its progress has not been read.</summary>
     public bool HasSkippedStep { get; private set; }
 
-    /// <summary>Replaces the jobs, which take turns, with those of another method. Call <see cref="Discard"/> first.</summary>
+    /// <summary>Sets the jobs, which take turns. The method calls it once.</summary>
     public void Use(params IDeviceJob[] jobs)
     {
-        _idle.Clear();
         Array.ForEach(jobs, _idle.Enqueue);
         device.Arrived = Arrived;
     }

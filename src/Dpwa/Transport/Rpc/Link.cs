@@ -133,6 +133,7 @@ internal sealed class Link : ICall, IDisposable
     /// <summary>Whether a call is transferring a payload. The watchdog aborts the call if the peer makes no progress.</summary>
     public bool IsTransferring => _transfer is not null && !HasEnded;
 
+    /// <summary>The time at which payload bytes have last arrived.</summary>
     public TimeSpan ReceivedAt { get; set; }
 
     bool ICall.SharesMemory => Memory is not null;

@@ -6,16 +6,14 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Transport.Streams;
 
-/// <summary>Processes an intact frame.</summary>
-internal delegate void FrameHandler(FrameKind kind, ReadOnlySpan<byte> content);
-
 /// <summary>The receiving end of a stream. It confirms each frame once that has been processed.</summary>
 /// <param name="context">This side.</param>
 /// <param name="upload">Counts the receipts.</param>
 /// <param name="duplex">The connection.</param>
-/// <param name="handle">Called with each frame.</param>
+/// <param name="handle">Processes each intact frame.</param>
 /// <param name="backlog">Returns how far the workers to which this side forwards the sender's broadcasts are behind.</param>
-internal sealed class FrameReceiver(WorkerContext context, Upload upload, IDuplex duplex, FrameHandler handle, Func<TimeSpan> backlog)
+internal sealed class FrameReceiver(
+    WorkerContext context, Upload upload, IDuplex duplex, Action<FrameKind, ReadOnlySpan<byte>> handle, Func<TimeSpan> backlog)
 {
     /// <summary>The longest wait for a backlog, in timeouts. Meanwhile, this side would not notice that the sender has died.</summary>
     public const int MaxTimeouts = 2;

@@ -13,9 +13,3 @@ internal readonly record struct RawMessage(MessageType Type, byte[]? Fields = nu
 {
     public void Write(ref WireWriter writer) => writer.Bytes(Fields);
 }
-
-/// <summary>A message whose fields are an object of a generated class, for those that need no record of their own.</summary>
-internal readonly record struct SchemaMessage(MessageType Type, Google.Protobuf.IMessage Fields) : IMessage
-{
-    public void Write(ref WireWriter writer) => writer.Message(Fields);
-}

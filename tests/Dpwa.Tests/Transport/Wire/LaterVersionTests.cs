@@ -148,8 +148,6 @@ public class LaterVersionTests
 
         public bool SharesMemory => false;
 
-        public TimeSpan ReceivedAt => default;
-
         public IPayloadTransfer Transfer => throw new NotSupportedException();
 
         public void Answer<T>(in T answer, long bodyLength = 0, RefusalReason reason = default)

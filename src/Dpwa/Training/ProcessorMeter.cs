@@ -1,16 +1,17 @@
 using System.Diagnostics;
 using Dpwa.Membership;
 using Dpwa.Peers;
-using Dpwa.Training;
 
-namespace Dpwa.Hosting;
+namespace Dpwa.Training;
 
 /// <summary>Asks the operating system which processors this process trains on, and how busy it keeps its CPUs.</summary>
-internal sealed class ProcessorMeter : IProcessorMeter
+/// <param name="isLaunched">Whether <c>dpwa run</c> has started this process.</param>
+internal sealed class ProcessorMeter(bool isLaunched)
 {
     private Processors _processors;
     private TimeSpan _demandAtStart;
 
+    /// <summary>Starts to measure, at the first step.</summary>
     public void Start()
     {
         int count = Math.Min(Environment.ProcessorCount, Processors.MaxCpus);
@@ -18,6 +19,7 @@ internal sealed class ProcessorMeter : IProcessorMeter
         _demandAtStart = Demand();
     }
 
+    /// <summary>Returns the processors, with their load during the time that has elapsed since <see cref="Start"/>.</summary>
     public Processors Read(TimeSpan elapsed)
     {
         TimeSpan used = Demand() - _demandAtStart;
@@ -37,10 +39,10 @@ internal sealed class ProcessorMeter : IProcessorMeter
     private static uint MachineHash() => HashOf(Environment.MachineName + LineOf("/proc/sys/kernel/random/boot_id", start: ""));
 
     /// <summary><c>dpwa run</c> always names a worker's GPUs. Other launchers may show each worker all, and let it choose.</summary>
-    private static uint GpuHash()
+    private uint GpuHash()
     {
         string? gpus = Environment.GetEnvironmentVariable("CUDA_VISIBLE_DEVICES");
-        bool isKnown = WorkerReports.OfThisProcess is not null && gpus is not (null or "" or "-1");
+        bool isKnown = isLaunched && gpus is not (null or "" or "-1");
 
         // Slurm may confine each task to its own GPU, which all of them then call 0.
         return isKnown ? HashOf($"{gpus} {Environment.GetEnvironmentVariable("SLURM_PROCID")}") : 0;

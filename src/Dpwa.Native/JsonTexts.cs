@@ -1,15 +1,29 @@
 using System.Text.Json;
 using System.Text.Json.Nodes;
+using Dpwa.Configuration.Launchers;
 
 namespace Dpwa.Native;
 
-/// <summary>Describes the result of a final merge in JSON, for <c>dpwa_merge_result</c>.</summary>
-internal static class MergeJson
+/// <summary>Builds the JSON texts that the C interface returns.</summary>
+internal static class JsonTexts
 {
+    /// <summary>Describes the options in the environment, for <c>dpwa_environment_options</c>.</summary>
+    public static string Of(EnvironmentOptions options) => new JsonObject
+    {
+        ["ddp_ranks"] = options.DdpRanks,
+        ["divide_data"] = options.DivideData,
+        ["divide_accumulation"] = options.DivideAccumulation,
+        ["scale_lr"] = options.ScaleLearningRate,
+        ["include"] = ArrayOf(options.Include),
+        ["exclude"] = ArrayOf(options.Exclude),
+        ["include_frozen"] = options.IncludeFrozen,
+    }.ToJsonString();
+
+    /// <summary>Describes the result of a final merge, for <c>dpwa_merge_result</c>.</summary>
     public static string Of(MergeResult result) => new JsonObject
     {
         ["merged"] = result.Merged,
-        ["missing"] = new JsonArray([.. result.Missing.Select(name => JsonValue.Create(name))]),
+        ["missing"] = ArrayOf(result.Missing),
         ["saves"] = result.Saves,
         ["follows"] = result.Follows,
         ["model_id"] = result.ModelId,
@@ -54,6 +68,9 @@ internal static class MergeJson
         ["host"] = share.Host,
         ["idle_time"] = share.IdleTime.TotalSeconds,
     };
+
+    private static JsonArray? ArrayOf(IEnumerable<string>? texts) =>
+        texts is null ? null : new JsonArray([.. texts.Select(text => JsonValue.Create(text))]);
 
     private static string NameOf<T>(T value)
         where T : struct, Enum => JsonNamingPolicy.SnakeCaseLower.ConvertName(value.ToString());
