@@ -287,12 +287,12 @@ class TestYolo:
 
 
 class TestTroubled:
-    def test_a_lost_machine(self, screens, tmp_path):
+    def test_a_lost_machine(self, screens):
         join, command = screens.start_relay(), screens.script(LOOP)
         first = join("w1", command)
         join("w2", command)
         until(lambda: screens.steps_of("w2") > 30)
-        log = (tmp_path / "w2/dpwa-logs/launcher.log").read_text()
+        log = (screens.folder / "w2/dpwa-logs/launcher.log").read_text()
         os.kill(int(re.search(r"pid (\d+)", log)[1]), signal.SIGKILL)
         screens.assert_screen("lost-machine", first)
 
