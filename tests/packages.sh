@@ -13,7 +13,7 @@ mkdir -p "$NUGET_FALLBACK_PACKAGES" "$work/dpwa"
 fail() { echo "FAILED: $*" >&2; exit 1; }
 
 # Source Link takes its address from the clone's origin.
-tar -c --exclude={bin,obj,node_modules} src .editorconfig global.json Directory.* ./*.{md,txt} | tar -x -C "$work/dpwa"
+tar -c --exclude={bin,obj,node_modules} src python/src .editorconfig global.json Directory.* ./*.{md,txt} | tar -x -C "$work/dpwa"
 cd "$work/dpwa"
 git init -q && git remote add origin https://github.com/example/dpwa && git add .
 git -c user.name=test -c user.email=test@example.com commit -qm test

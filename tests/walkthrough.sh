@@ -42,7 +42,7 @@ for machine in first second third; do
 done
 mkdir "$work/first/dpwa" "$work/bin"
 # Only what .NET needs: other tests may be writing elsewhere.
-tar -c --exclude={bin,obj,node_modules} src .editorconfig global.json Directory.* ./*.{md,txt} | tar -x -C "$work/first/dpwa"
+tar -c --exclude={bin,obj,node_modules} src python/src .editorconfig global.json Directory.* ./*.{md,txt} | tar -x -C "$work/first/dpwa"
 
 echo "== docs/tutorials/quickstart-dotnet.md"
 on first 'cd dpwa'
