@@ -51,8 +51,8 @@ lint() {
   (cd python && "$python" -m mypy --cache-dir ../artifacts/mypy)
 }
 
-# One process more than there are cores, because many tests wait for a peer.
-pytest() { timeout 1800 "$python" -m pytest -q -p no:cacheprovider -n $(($(nproc) + 1)) --maxprocesses 8 --dist worksteal "$@"; }
+# One process more than there are cores, because many tests wait for a peer. The timeout only ends a run that hangs.
+pytest() { timeout 3600 "$python" -m pytest -q -p no:cacheprovider -n $(($(nproc) + 1)) --maxprocesses 8 --dist worksteal "$@"; }
 
 build
 [ "${1-}" != --build ] || exit 0

@@ -31,6 +31,9 @@ from tests.support.waiting import until
 
 STEPS = 8
 
+# Each case is a whole training. A test takes only a part of them, so that it is far from a timeout.
+PARTS = 5
+
 # The worker runs in "pc", and its output folder is "pc/out".
 PLANTED = [
     "thesis/best.ckpt",
@@ -243,14 +246,14 @@ def is_relative_to_descriptor(event, arguments):
     return arguments[1] not in (None, -1)
 
 
-def fuzz(me, program, state, is_quick):
+def fuzz(me, program, state, is_quick, part):
     """Returns the number of cases, and the harm or the exception of each one that has failed."""
     root = Path.cwd() / "machine"
     os.environ.update(HOME=str(root), XDG_DATA_HOME=str(Path.cwd() / "state"))
     watch = Watch(root)
     me.delivery = Delivery()
     texts = hostile_texts(root)[: 3 if is_quick else None]
-    cases = list(cases_of(state, texts, is_quick))
+    cases = list(cases_of(state, texts, is_quick))[part]
     failures = []
     for me.delivery.state in cases:
         watch.begin()
@@ -334,10 +337,10 @@ def with_trainer(me):
     assert list(Path("out").glob("checkpoint-*/model.safetensors"))
 
 
-def assert_harmless(workspace, program, is_quick):
+def assert_harmless(workspace, program, is_quick, part):
     team = workspace.team(1, world_size=2, settings="timeout_ms: 100\n")
     state = team.run_one(0, capture, program)
-    team.start(1, fuzz, program, state, is_quick)
+    team.start(1, fuzz, program, state, is_quick, part)
     cases, failures = team.result(1)
     print(f"{len(failures)} of {cases} cases have failed.")
     assert failures[:5] == []
@@ -351,7 +354,7 @@ def assert_harmless(workspace, program, is_quick):
     ],
 )
 def test_a_path_in_all_strings_of_a_peer_touches_no_other_file(workspace, program):
-    assert_harmless(workspace, program, is_quick=True)
+    assert_harmless(workspace, program, is_quick=True, part=slice(None))
 
 
 @pytest.mark.parametrize(
@@ -361,6 +364,7 @@ def test_a_path_in_all_strings_of_a_peer_touches_no_other_file(workspace, progra
         pytest.param(with_trainer, marks=needs("transformers", "accelerate")),
     ],
 )
+@pytest.mark.parametrize("first", range(PARTS))
 @pytest.mark.slow
-def test_no_path_or_url_in_any_field_of_a_peer_touches_another_file(workspace, program):
-    assert_harmless(workspace, program, is_quick=False)
+def test_no_path_or_url_in_any_field_of_a_peer_touches_another_file(workspace, program, first):
+    assert_harmless(workspace, program, is_quick=False, part=slice(first, None, PARTS))
