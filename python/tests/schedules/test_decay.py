@@ -9,6 +9,8 @@ from torch.optim.swa_utils import AveragedModel
 from torch.utils.data import DataLoader
 
 import dpwa
+from dpwa._schedules.decay import MAX_REPEATS, RepeatedUpdate
+from tests.support.logs import Warnings
 from tests.support.skips import needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT
 
@@ -100,3 +102,18 @@ def test_a_moving_average_takes_an_update_for_each_step_of_the_recipe(workspace)
         assert lag <= 3
         assert rare_updates == 2
         assert not is_patched
+
+
+def test_an_average_makes_up_for_only_a_part_of_a_long_pause_and_says_so():
+    net = nn.Linear(1, 1)
+    average = Shadow(net)
+    own_and_recipe_steps = iter([(1, 1), (2, 1001)])
+    RepeatedUpdate(average, "step", lambda: next(own_and_recipe_steps), minimum=1)
+    average.step(net.parameters())
+
+    with Warnings() as warnings:
+        average.step(net.parameters())
+
+    assert average.updates == 1 + MAX_REPEATS
+    (warning,) = warnings
+    assert "advanced by 1000 steps" in warning
