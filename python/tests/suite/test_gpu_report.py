@@ -20,7 +20,7 @@ def test_its_workers_train_although_importing_a_framework_initializes_cuda(tmp_p
     variables = dict(os.environ, PYTHONPATH=f"{tmp_path}{os.pathsep}{os.environ['PYTHONPATH']}")
     test = "integrations/test_conformance.py::test_a_run_resumes_with_more_workers[loop-auto]"
     subprocess.run(
-        [sys.executable, "-m", "tests.support.gpu_report", tmp_path / "report", test],
+        [sys.executable, "-m", "tests.support.pytest_report", tmp_path / "report", test],
         env=variables,
         timeout=600,
     )

@@ -1,11 +1,12 @@
-"""Runs the tests and the benchmark that matter on a GPU, and prints a report in Markdown.
+"""Runs the tests and the benchmarks that matter on a GPU, and prints a report in Markdown.
 
-tests/gpu.sh runs it.
+tests/gpu.sh runs it, and describes its parts.
 """
 
 from tests.support import devices
 
 # isort: split
+import argparse
 import contextlib
 import os
 import signal
@@ -13,25 +14,15 @@ import subprocess
 import sys
 import tempfile
 import time
+from importlib.util import find_spec
 from pathlib import Path
 
-import pytest
 import torch
 
 from tests.support.paths import REPOSITORY
+from tests.support.pytest_report import quoted
 
-TESTS = REPOSITORY / "python/tests"
-BENCHMARK = [
-    REPOSITORY / "benchmarks/staging.py",
-    "--device",
-    devices.NAME,
-    "--milliseconds",
-    "80",
-    "--seconds",
-    "10",
-]
-
-# The sections of the report, as pytest's arguments.
+# The sections of the part "tests", as pytest's arguments.
 ADAPTER = ["adapters", "-m", "gpu_gate", "--ignore", "adapters/test_async_staging.py"]
 WAYS = ["training/test_devices.py"]
 FRAMEWORKS = ["integrations/test_conformance.py", "-k", "more_workers and auto"]
@@ -43,151 +34,181 @@ ISLANDS = [
     "islands/test_frameworks.py::test_the_trainer_resumes_with_different_island_sizes",
 ]
 
-# The seconds after which a part counts as hanging, and the lines of a failure's output that the
-# report has.
-TIMEOUT = 900
-SHOWN_LINES = 30
+CORES = len(os.sched_getaffinity(0))
+CORES_FOR_SECTIONS_AT_ONCE = 8
+
+# The seconds after which a section counts as hanging, and those that it then gets to stop.
+TIMEOUT = 1800
+STOP_SECONDS = 10
 
 
-class Lines:
-    """A plugin that adds a line to the report after each test, so that a crash does not lose it."""
+class Section:
+    """A command that writes a section of the report to its standard output, or else to a file."""
 
-    def __init__(self, path, is_summed):
-        self._path = path
-        self._is_summed = is_summed
-        self._passed = 0
-        self._failures = []
+    def __init__(self, title, command, folder, report=None, variables=None):
+        self._title = title
+        self._command = command
+        self._variables = variables
+        name = title.lower().replace(" ", "-")
+        self._log = Path(os.environ.get("DPWA_TEST_LOGS") or folder, f"{name}.log")
+        self._writes_to_stdout = report is None
+        self._report = report or Path(folder, f"{name}.md")
+        self._report.touch()
+        self._process = None
 
-    def pytest_runtest_logreport(self, report):
-        module, *_, name = report.nodeid.split("::")
-        title = f"{Path(module).stem}: {name}".replace("test_", "").replace("_", " ")
-        if report.failed:
-            self._failures.append(report)
-            self._write(f"- **FAILED** {title}")
-        elif report.skipped:
-            _, _, reason = report.longrepr
-            self._write(f"- skipped {title} ({reason.removeprefix('Skipped: ')})")
-        elif report.when == "call":
-            self._passed += 1
-            if not self._is_summed:
-                self._write(f"- ok {title} ({report.duration:.0f} s)")
+    def start(self):
+        with self._log.open("w") as log, self._report.open("a") as report:
+            self._process = subprocess.Popen(
+                self._command,
+                env=dict(self._variables or os.environ, PYTHONUNBUFFERED="1"),
+                stdin=subprocess.DEVNULL,
+                stdout=report if self._writes_to_stdout else log,
+                stderr=log,
+                start_new_session=True,
+            )
 
-    def pytest_sessionfinish(self, session):
-        if self._is_summed:
-            self._write(f"- ok {self._passed} of {session.testscollected} tests")
-        for report in self._failures:
-            self._write(f"\n{report.nodeid}\n{quoted(report.longreprtext)}")
+    def follow(self):
+        """Prints the section as it is written, and returns whether the command has succeeded."""
+        print(f"\n### {self._title}\n", flush=True)
+        if not self._process:
+            self.start()
+        deadline = time.monotonic() + TIMEOUT
+        with self._report.open(errors="replace") as report:
+            while self._process.poll() is None and time.monotonic() < deadline:
+                print(report.read(), end="", flush=True)
+                time.sleep(0.2)
+            code = self._process.poll()
+            self.stop()
+            print(report.read(), end="", flush=True)
 
-    def _write(self, line):
-        with open(self._path, "a") as file:
-            print(line, file=file)
+        is_explained = code == 1 and "FAILED" in self._report.read_text(errors="replace")
+        if code != 0 and not is_explained:
+            ending = f"timed out after {TIMEOUT} s" if code is None else f"exited with code {code}"
+            log = self._log.read_text(errors="replace")
+            print(f"- **FAILED** This section {ending}.\n\n{quoted(log)}", flush=True)
+        return code == 0
 
-
-def run_tests(path, *arguments):
-    """One part of the report, in a process of its own.
-
-    The adapter's tests are too many for a line each.
-    """
-    # On a user's machine, any import may initialize CUDA. So nothing forks its workers here, not
-    # even with simulated GPUs.
-    os.environ["DPWA_TEST_START_METHOD"] = "spawn"
-    os.chdir(TESTS)
-    options = ["-m", "", "-p", "no:cacheprovider", "--tb=short"]
-    lines = Lines(path, is_summed=list(arguments) == ADAPTER)
-    sys.exit(pytest.main([*options, *arguments], plugins=[lines]))
-
-
-def quoted(text):
-    return "\n".join(
-        ["```", *(line[:200] for line in text.strip().splitlines()[-SHOWN_LINES:]), "```"]
-    )
-
-
-def run(*arguments):
-    """Returns a Python program's exit code (None if it hangs), its stdout and its stderr."""
-    with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
-        process = subprocess.Popen(
-            [sys.executable, *arguments], stdout=output, stderr=errors, start_new_session=True
-        )
-        try:
-            code = process.wait(TIMEOUT)
-        except subprocess.TimeoutExpired:
-            code = None
-        finally:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)  # no worker may keep a GPU
-        output.seek(0)
-        errors.seek(0)
-        return code, output.read(), errors.read()
+    def stop(self):
+        """Ends the command and its children, so that no worker keeps the GPU."""
+        if not self._process:
+            return
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self._process.pid, signal.SIGTERM)  # dpwa run passes it on to its workers
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self._process.wait(STOP_SECONDS)
+            os.killpg(self._process.pid, signal.SIGKILL)
+        self._process = None
 
 
-def report_end(code, errors):
-    ending = (
-        f"did not end within {TIMEOUT} s" if code is None else f"ended with the exit code {code}"
-    )
-    print(f"- **FAILED** This part {ending}.\n\n{quoted(errors)}")
+class Parts:
+    """Each public method prints a part of the report, and returns whether it has passed."""
+
+    def __init__(self, folder, exit_stack, dotnet):
+        self._folder = folder
+        self._exit_stack = exit_stack
+        self._dotnet = dotnet
+
+    def tests(self):
+        selftest = [sys.executable, "-m", "dpwa.selftest"]
+        variables = devices.environment_of_programs(self._folder)
+        sections = [
+            self._section("Self-test", selftest, variables=variables),
+            self._pytest("The adapter", ADAPTER, processes=CORES // 8),
+            self._pytest("Ways to train", WAYS, processes=CORES // 3),
+            self._pytest("Frameworks", FRAMEWORKS, processes=CORES // 4),
+        ]
+        if CORES >= CORES_FOR_SECTIONS_AT_ONCE:
+            for section in sections:
+                section.start()
+        results = [section.follow() for section in sections]
+        return all([*results, self._islands()])
+
+    def programs(self):
+        return self._pytest("Programs", ["gpu"], processes=CORES // 2).follow()
+
+    def torchsharp(self):
+        return self._in_csharp("Training in TorchSharp", "check")
+
+    def cost(self):
+        has_passed = self._benchmark("Cost in PyTorch", "cost.py")
+        return self._in_csharp("Cost in TorchSharp", "cost") and has_passed
+
+    def learning(self):
+        if not find_spec("tokenizers"):
+            return skip("Learning", "needs the package tokenizers")
+        return self._benchmark("Learning", "learning.py")
+
+    def _islands(self):
+        if torch.cuda.device_count() < 2:
+            return skip("Islands", "needs two GPUs")
+        has_passed = self._pytest("Islands", ISLANDS, processes=CORES // 5).follow()
+        if torch.distributed.is_nccl_available():
+            print("- NCCL", ".".join(map(str, torch.cuda.nccl.version())))
+        return has_passed
+
+    def _in_csharp(self, title, mode):
+        if not self._dotnet:
+            return skip(title, "needs --dotnet with a published program")
+        command = ["bash", REPOSITORY / "tests/gpu/torchsharp.sh", self._dotnet, mode]
+        variables = dict(os.environ, PYTHON=sys.executable)
+        return self._section(title, command, variables=variables).follow()
+
+    def _benchmark(self, title, name):
+        return self._section(title, [sys.executable, REPOSITORY / "benchmarks/gpu" / name]).follow()
+
+    def _pytest(self, title, arguments, processes):
+        report = self._folder / f"{title}.md"
+        command = [sys.executable, "-m", "tests.support.pytest_report", report, *arguments]
+        if processes > 1 and find_spec("xdist"):
+            # Tests are handed out as processes become free, because their durations differ widely.
+            command += ["-n", str(processes), "--maxschedchunk", "1"]
+        return self._section(title, command, report=report)
+
+    def _section(self, title, command, **options):
+        section = Section(title, command, self._folder, **options)
+        self._exit_stack.callback(section.stop)
+        return section
 
 
-def report_tests(title, arguments):
-    print(f"\n### {title}\n", flush=True)
-    with tempfile.NamedTemporaryFile("r") as lines:
-        code, output, errors = run("-m", __spec__.name, lines.name, *arguments)
-        text = lines.read()
-    print(text, end="")
-    if code != 0 and (code != 1 or "FAILED" not in text):
-        report_end(code, output + errors)
-    return code == 0
+PARTS = ["tests", "programs", "torchsharp", "cost", "learning"]
 
 
-def report_benchmark():
-    print("\n### Staging, for two workers with 498 MB\n", flush=True)
-    if torch.cuda.device_count() < 2:
-        print("The workers share one GPU, which makes their steps longer.\n")
-    code, table, errors = run(*BENCHMARK)
-    print(table, end="")
-    if code != 0:
-        report_end(code, errors)
-    return code == 0
+def skip(title, reason):
+    print(f"\n### {title}\n\n- skipped ({reason})", flush=True)
+    return True
 
 
-def report_selftest():
-    """Its report also names the versions and the devices."""
-    with tempfile.TemporaryDirectory() as folder:
-        variables = devices.environment_of_programs(Path(folder))
-        return subprocess.call([sys.executable, "-m", "dpwa.selftest"], env=variables) == 0
+def print_machine():
+    count = torch.cuda.device_count()
+    card = torch.cuda.get_device_properties(0)
+    print(f"# Dpwa on {card.name}\n")
+    print(f"- GPUs: {count}, with {card.total_memory / 2**30:.0f} GiB")
+    print(f"- PyTorch {torch.__version__}, CUDA {torch.version.cuda}, {CORES} cores", flush=True)
+    if devices.GPU:
+        print("\n**These GPUs are simulated on the CPU. The report says nothing about real ones.**")
 
 
 def main():
-    began = time.monotonic()
-    if devices.GPU:
-        print(
-            "**These GPUs are simulated on the CPU. The report says nothing about real ones, and its times are not theirs.**\n",
-            flush=True,
-        )
-    results = [report_selftest()]
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--dotnet")
+    parser.add_argument("parts", nargs="*")
+    options = parser.parse_intermixed_args()
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
 
-    print("\n## Further tests on GPUs")
-    results.append(report_tests("The adapter", ADAPTER))
-    results.append(report_tests("Ways to train, with two workers", WAYS))
-    results.append(report_tests("Frameworks", FRAMEWORKS))
-    if torch.cuda.device_count() > 1:
-        results.append(report_tests("Islands", ISLANDS))
-        if torch.distributed.is_nccl_available():
-            print("- NCCL", ".".join(map(str, torch.cuda.nccl.version())))
-    else:
-        print("\n### Islands\n\n- skipped (needs two GPUs)")
-    results.append(report_benchmark())
+    print_machine()
+    failed = []
+    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as exit_stack:
+        parts = Parts(Path(folder), exit_stack, options.dotnet)
+        for name in dict.fromkeys(options.parts or PARTS):
+            print(f"\n## Part: {name}", flush=True)
+            began = time.monotonic()
+            if not getattr(parts, name)():
+                failed.append(name)
+            print(f"\nThis part took {time.monotonic() - began:.0f} s.", flush=True)
 
-    if all(results):
-        verdict = "Nothing has failed"
-    else:
-        verdict = f"**{results.count(False)} of {len(results)} parts have FAILED**"
-    print(f"\n{verdict}, in {time.monotonic() - began:.0f} s.")
-    sys.exit(not all(results))
+    print(f"\n**FAILED: {', '.join(failed)}.**" if failed else "\nNothing has failed.")
+    sys.exit(bool(failed))
 
 
 if __name__ == "__main__":
-    if sys.argv[1:]:
-        run_tests(*sys.argv[1:])
-    else:
-        main()
+    main()
