@@ -264,15 +264,14 @@ public sealed class WorkerInfo
 
     private static WorkerInfo ByLauncher(LaunchedTask task, DpwaOptions options, LaunchEnvironment here)
     {
-        IReadOnlyList<WorkerAddress> workers = task.Workers ?? [here.OwnWorker(task.Name)];
-        if (task.IsOnOneMachine && options.Discovery is null)
-            workers = [new WorkerAddress(task.Name, "127.0.0.1", 0)];
-
         // If the launcher provides a list of workers, it is complete. Otherwise, they find each other at run time.
+        IReadOnlyList<WorkerAddress>? workers = task.Workers;
         string description = Introduce(task.Name, task.Index, task.Count, task.By);
         DiscoveryOptions? discovery = null;
-        if (task.Workers is null)
+        if (workers is null)
         {
+            bool staysOnMachine = task.IsOnOneMachine && options.Discovery is null;
+            workers = [staysOnMachine ? new WorkerAddress(task.Name, "127.0.0.1", 0) : here.OwnWorker(task.Name)];
             discovery = (options.Discovery ?? new DiscoveryOptions { Folder = task.Folder }) with { Workers = task.Count };
             description += $". It finds its peers through {discovery}";
         }

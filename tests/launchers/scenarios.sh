@@ -70,8 +70,10 @@ DPWA_CONFIG=alone.yaml DPWA_NAME=w1 dotnet out/Digits.dll "${options[@]}" > alon
 expect 1 "one worker alone" alone.log
 least=$((20 + $(accuracies alone.log)))
 
-"$slurm" run srun -n 4 dotnet out/Digits.dll "${options[@]}" > srun.log 2>&1
+"$slurm" run srun --nodes 4 dotnet out/Digits.dll "${options[@]}" > srun.log 2>&1
 expect 4 "srun: four nodes" srun.log
+"$slurm" run srun --nodes 1 --ntasks 4 --overcommit dotnet out/Digits.dll "${options[@]}" > one-node.log 2>&1
+expect 4 "srun: four tasks on one node" one-node.log
 
 "$slurm" run sbatch array.sbatch dotnet out/Digits.dll "${options[@]}" --steps 12000 > /dev/null
 eventually grep '"step":1000' worker-0.log

@@ -37,7 +37,7 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     /// <summary>The number of workers on this machine; 0 if the launcher does not tell it.</summary>
     public int LocalCount { get; init; }
 
-    /// <summary>true if no other machine needs to reach the workers.</summary>
+    /// <summary>true if all workers are on this machine.</summary>
     public bool IsOnOneMachine => LocalCount == Count;
 
     /// <summary>All workers, in order; null if the launcher does not provide their addresses.</summary>

@@ -147,6 +147,17 @@ public class LaunchedTaskTests
         Assert.All(places[0].Options.Workers, node => Assert.InRange(node.Port, 1024, 32_767));
     }
 
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1)]
+    public void Tasks_of_a_Slurm_step_on_one_node_know_each_other(int local)
+    {
+        WorkerInfo task = Find($"{SlurmStep} SLURM_STEP_NODELIST=node01 SLURM_STEP_NUM_TASKS=2 SLURM_STEP_TASKS_PER_NODE=2 "
+            + $"SLURM_NODEID=0 SLURM_LOCALID={local} SLURM_STEP_RESV_PORTS=12000-12001");
+
+        Assert.Equal(["node01:12000", "node01:12001"], task.Options.Workers.Select(worker => worker.Address));
+    }
+
     /// <summary>Jobs that share a machine have similar numbers, and a job has only a few steps at a time.</summary>
     [Fact]
     public void Slurm_jobs_and_steps_on_one_machine_have_different_ports_and_clusters()
