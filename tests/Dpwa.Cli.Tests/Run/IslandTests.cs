@@ -106,17 +106,22 @@ public sealed class IslandTests : CommandTest
     }
 
     [Fact]
-    public async Task Without_device_files_the_driver_lists_the_GPUs()
+    public async Task Each_worker_gets_a_MIG_device_that_the_driver_lists()
     {
-        Assert.SkipWhen(Directory.Exists("/proc/driver/nvidia"), "This machine has real GPUs.");
+        Assert.SkipWhen(Environment.GetEnvironmentVariable("CUDA_VISIBLE_DEVICES") is not null, "The GPUs are already chosen.");
         if (!OperatingSystem.IsLinux()) return;
-        Folder.Write("nvidia-smi", "#!/bin/sh\nprintf 'GPU 0: A100 (UUID: GPU-a)\\r\\n  MIG 1g.5gb Device 0\\r\\nGPU 1: A100\\r\\n'");
+        Folder.Write("nvidia-smi", """
+            #!/bin/sh
+            echo 'GPU 0: A100 (UUID: GPU-a)
+              MIG 3g.20gb     Device  0: (UUID: MIG-b)
+              MIG 3g.20gb     Device  1: (UUID: MIG-c)'
+            """);
         File.SetUnixFileMode(Folder["nvidia-smi"], UnixFileMode.UserRead | UnixFileMode.UserExecute);
         Dictionary<string, string> variables = new() { ["PATH"] = $"{Folder.Location}:{Environment.GetEnvironmentVariable("PATH")}" };
 
-        Command run = await RunAsync(variables, "--workers 1 --gpus-per-worker 2 --verbose", "true");
+        Command run = await RunAsync(variables, "--nproc-per-node gpu", SayGpus);
 
-        Assert.Contains("The run uses 2 of 2 GPUs", run.OutputText);
+        Assert.All(["w1 has [MIG-b]", "w2 has [MIG-c]"], text => Assert.Contains(text, run.OutputText));
     }
 
     [Theory]

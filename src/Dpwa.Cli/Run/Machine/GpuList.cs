@@ -1,6 +1,7 @@
 using System.ComponentModel;
 using System.Diagnostics;
 using System.Runtime.InteropServices;
+using System.Text.RegularExpressions;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Processes;
 
@@ -9,12 +10,15 @@ namespace Dpwa.Cli.Run.Machine;
 /// <summary>The NVIDIA GPUs that this process may use, named as in <c>CUDA_VISIBLE_DEVICES</c>.</summary>
 /// <remarks>
 /// <see cref="LaunchPlan"/> gives each worker a consecutive part of the list through that variable. If the variable is not set
-/// for this process, the GPUs are counted from the driver's device files, or else with <c>nvidia-smi</c>.
+/// for this process, <c>nvidia-smi</c> lists the GPUs. Each MIG device counts as one.
 /// </remarks>
-internal sealed record GpuList(IReadOnlyList<string> Devices)
+internal sealed partial record GpuList(IReadOnlyList<string> Devices)
 {
     /// <summary>The environment variable that tells CUDA which GPUs a process may use.</summary>
     public const string Variable = "CUDA_VISIBLE_DEVICES";
+
+    /// <summary>The exit code of <c>nvidia-smi</c> if the driver works but has no GPU for this process.</summary>
+    private const int NoDevicesFound = 6;
 
     // A driver that hangs must not keep a CPU-only run from starting.
     private static readonly TimeSpan DriverTimeout = TimeSpan.FromSeconds(20);
@@ -24,7 +28,22 @@ internal sealed record GpuList(IReadOnlyList<string> Devices)
         OperatingSystem.IsMacOS() ? RuntimeInformation.OSArchitecture is Architecture.Arm64 : File.Exists("/dev/kfd");
 
     /// <summary>Returns the GPUs that a scheduler or the user has selected, or all GPUs of this machine.</summary>
-    public static GpuList Own() => Environment.GetEnvironmentVariable(Variable) is { } visible ? Parse(visible) : First(CountDevices());
+    public static GpuList Own()
+    {
+        if (Environment.GetEnvironmentVariable(Variable) is { } visible) return Parse(visible);
+
+        // In WSL 2, the driver's folder is not on every PATH.
+        return Detect(Programs.Find("nvidia-smi") ?? Programs.Find("/usr/lib/wsl/lib/nvidia-smi"), "/dev");
+    }
+
+    /// <summary>Returns the GPUs that <c>nvidia-smi</c> lists. If it is missing or fails, counts the driver's device files.</summary>
+    /// <remarks>The files come second, because some containers have them for all GPUs of the host, and they do not show MIG.</remarks>
+    public static GpuList Detect(string? nvidiaSmi, string deviceFolder)
+    {
+        if (nvidiaSmi is not null && AskDriver(nvidiaSmi) is { } listed) return listed;
+        string[] files = OperatingSystem.IsLinux() ? Directory.GetFiles(deviceFolder, "nvidia*") : [];
+        return First(files.Count(file => int.TryParse(Path.GetFileName(file)["nvidia".Length..], out _)));
+    }
 
     public static GpuList First(int count) => new([.. Enumerable.Range(0, count).Select(index => $"{index}")]);
 
@@ -81,30 +100,42 @@ internal sealed record GpuList(IReadOnlyList<string> Devices)
         return $"Each worker has its own GPU ({string.Join(", ", Devices)}).";
     }
 
-    // The driver creates a file for each GPU. A container has files only for its own GPUs, and CUDA numbers these from 0.
-    private static int CountDevices()
+    /// <summary>Returns null if <c>nvidia-smi</c> fails without listing a GPU.</summary>
+    private static GpuList? AskDriver(string nvidiaSmi)
     {
-        if (!OperatingSystem.IsLinux()) return AskDriver();
-        int count = Directory.GetFiles("/dev", "nvidia*").Count(file => int.TryParse(file["/dev/nvidia".Length..], out _));
-        return count > 0 ? count : AskDriver();
-    }
-
-    // Windows and WSL 2 have no such files. In WSL 2, the driver's folder is not on every PATH.
-    private static int AskDriver()
-    {
-        if ((Programs.Find("nvidia-smi") ?? Programs.Find("/usr/lib/wsl/lib/nvidia-smi")) is not { } program) return 0;
         try
         {
-            using Process process = Process.Start(Programs.InSession([program, "-L"]))!;
-            if (process.WaitForExit(DriverTimeout))
-                return process.StandardOutput.ReadToEnd().Split('\n').Count(line => line.StartsWith("GPU ", StringComparison.Ordinal));
-            process.Kill();
+            using Process process = Process.Start(Programs.InSession([nvidiaSmi, "-L"]))!;
+            if (!process.WaitForExit(DriverTimeout))
+            {
+                process.Kill();
+                return null;
+            }
+
+            GpuList listed = ParseListing(process.StandardOutput.ReadToEnd());
+            return listed.Devices.Count > 0 || process.ExitCode is 0 or NoDevicesFound ? listed : null;
         }
         catch (Win32Exception)
         {
-            // A driver that is not installed properly has no GPU to offer.
+            return null;
         }
-
-        return 0;
     }
+
+    /// <summary>Reads the output of <c>nvidia-smi -L</c>, in which the MIG devices of a GPU follow its own line.</summary>
+    private static GpuList ParseListing(string listing)
+    {
+        Match[] lines = [.. ListedDevice().Matches(listing).Cast<Match>()];
+
+        // CUDA numbers the GPUs that a container may use from 0, whatever their indices on the host.
+        if (!lines.Any(IsMig)) return First(lines.Length);
+
+        // With MIG, only UUIDs identify devices, and a GPU that is partitioned cannot be used as a whole.
+        IEnumerable<Match> usable = lines.Where((line, i) => IsMig(line) || !IsMig(lines.ElementAtOrDefault(i + 1)));
+        return new([.. usable.Select(line => line.Groups["uuid"].Value).Where(uuid => uuid.Length > 0)]);
+
+        static bool IsMig(Match? line) => line is not null && line.Groups["mig"].Success;
+    }
+
+    [GeneratedRegex(@"^(GPU \d|\s+(?<mig>MIG) )(.*\(UUID: (?<uuid>[^)]+)\))?", RegexOptions.Multiline | RegexOptions.ExplicitCapture)]
+    private static partial Regex ListedDevice();
 }

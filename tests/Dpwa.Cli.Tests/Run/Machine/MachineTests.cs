@@ -26,6 +26,24 @@ public sealed class MachineTests : CommandTest
         Assert.Equal(devices, string.Join(' ', GpuList.Parse(visible).Devices));
 
     [Theory]
+    [InlineData("GPU 2: A40 (UUID: GPU-a)\r\nGPU 3: A40 (UUID: GPU-b)\r\n", 0, "0 1")]
+    [InlineData("GPU 0: A100 (UUID: GPU-a)\n  MIG 7g.40gb Device 0: (UUID: MIG-GPU-a/1/0)\nGPU 1: A100 (UUID: GPU-b)", 0,
+        "MIG-GPU-a/1/0 GPU-b")]
+    [InlineData("GPU 0: A40 (UUID: GPU-a)\nUnable to determine the device handle for gpu 0000:02:00.0: Unknown Error", 255, "0")]
+    [InlineData("No devices found.", 6, "")]
+    [InlineData("Failed to initialize NVML: Unknown Error", 255, "0 1 2 3")]
+    public void Device_files_count_only_if_the_driver_cannot_list_the_GPUs(string listing, int exitCode, string devices)
+    {
+        TestLimits.NeedsLinux();
+        if (!OperatingSystem.IsLinux()) return;
+        foreach (string ending in (string[])["0", "1", "2", "3", "ctl", "-uvm"]) Folder.Write($"nvidia{ending}", "");
+        Folder.Write("nvidia-smi", $"#!/bin/sh\necho '{listing}'\nexit {exitCode}");
+        File.SetUnixFileMode(Folder["nvidia-smi"], UnixFileMode.UserRead | UnixFileMode.UserExecute);
+
+        Assert.Equal(devices, string.Join(' ', GpuList.Detect(Folder["nvidia-smi"], Folder.Location).Devices));
+    }
+
+    [Theory]
     [InlineData(0, 3, "- - -", null)]
     [InlineData(1, 3, "0 0 0", "3 workers share 1 GPU.")]
     [InlineData(2, 3, "0 1 0", "3 workers share 2 GPUs.")]
