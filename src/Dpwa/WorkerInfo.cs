@@ -12,7 +12,7 @@ namespace Dpwa;
 /// Find the worker before you create the model, for example to choose a GPU:
 /// <code>
 /// WorkerInfo worker = WorkerInfo.Find();
-/// net.to(DeviceType.CUDA, worker.LocalRank);
+/// net.to(DeviceType.CUDA, worker.LocalRank % torch.cuda.device_count());
 /// using var dpwa = new DpwaTorchAdapter(net, worker);
 /// </code>
 /// </example>
@@ -50,8 +50,8 @@ public sealed class WorkerInfo
     public int WorldSize => Shard.WorldSize;
 
     /// <summary>
-    /// The worker's rank among the workers on this machine, from 0. Use it to choose a GPU. With <c>dpwa run</c>, it is
-    /// always 0, because each worker sees only its own GPU.
+    /// The worker's rank among the workers on this machine, from 0. Use it to choose a GPU, modulo the number of visible
+    /// ones, because Slurm may show a task only its own. With <c>dpwa run</c>, it is always 0, because each worker sees only its own GPU.
     /// </summary>
     public int LocalRank { get; private set; }
 
@@ -147,17 +147,21 @@ public sealed class WorkerInfo
     internal static WorkerInfo? FindLaunched(LaunchEnvironment here)
     {
         if (here.IsAlone)
-            return AloneByCount();
+            return WithLocalRank(AloneByCount());
         string? file = FindFile(here);
         if (here.Rank(LaunchEnvironment.RankVariable, LaunchEnvironment.WorldSizeVariable) is { } own)
-            return FromRank((own, LaunchEnvironment.RankVariable), file, here);
+            return WithLocalRank(FromRank((own, LaunchEnvironment.RankVariable), file, here));
         if (LaunchedTask.Find(here) is { Count: > 1 } task)
             return FromTask(task, file, here);
         if (LaunchedTask.FindNumber(here) is not { } number)
             return null;
-        WorkerInfo info = FromRank(number, file, here);
-        info.LocalRank = here.Number("LOCAL_RANK") ?? 0;
-        return info;
+        return WithLocalRank(FromRank(number, file, here));
+
+        WorkerInfo WithLocalRank(WorkerInfo info)
+        {
+            info.LocalRank = LaunchedTask.FindLocalRank(here) ?? 0;
+            return info;
+        }
     }
 
     /// <summary>Returns the path of the configuration, which stays valid if the program moves to another folder.</summary>

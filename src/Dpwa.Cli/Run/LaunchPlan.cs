@@ -89,6 +89,10 @@ internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Worke
         gpus.Check(machineWorkers.Length, request.GpusPerWorker, request.Command);
         if (gpus.Describe(machineWorkers.Length, request.GpusPerWorker) is { } use) notes.Add(NoteOnGpus(use, gpus));
 
+        // A scheduler may have started this command several times on this machine, for example to join with a token.
+        int? task = LaunchedTask.FindLocalRank(new());
+        int workersBefore = (task ?? 0) * machineWorkers.Length;
+
         string[] names = [.. WorkerNames.AllWorkers(options).Select(worker => worker.Name)];
         IReadOnlyList<string> logs = directory.WorkerLogs(names);
         return new LaunchPlan(config, [.. chosen.Select(Spec)], notes);
@@ -99,7 +103,8 @@ internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Worke
             int rank = names.IndexOf(worker.Name);
             // More threads than CPUs slow down every tensor operation.
             int threads = Affinity.Threads(cpus[share], machineWorkers.Length);
-            return CreateSpec(request, config, worker.Name, rank, names.Length, threads, gpus.For(share, request.GpusPerWorker)) with
+            string? gpu = gpus.For(workersBefore + share, request.GpusPerWorker);
+            return CreateSpec(request, config, worker.Name, rank, names.Length, threads, gpu) with
             {
                 Cpus = request.Pin && Affinity.IsSupported ? cpus[share] : null,
                 LogFile = logs[rank],

@@ -21,6 +21,26 @@ public sealed class SchedulerTests : CommandTest
         Assert.True(File.Exists(Folder["dpwa-logs/7-1/rank1.log"]));
     }
 
+    [Fact]
+    public async Task The_tasks_of_a_sweep_get_different_GPUs()
+    {
+        Dictionary<string, string> variables = new(Variables(1)) { ["CUDA_VISIBLE_DEVICES"] = "a,b", ["DPWA_WORLD_SIZE"] = "1" };
+
+        Assert.Contains("GPU b.", await OutputAsync(variables, "echo GPU $CUDA_VISIBLE_DEVICES."));
+    }
+
+    [Theory]
+    [InlineData("a,b,c,d", "c", "d")]
+    [InlineData("e,f", "e", "f")]
+    public async Task A_task_with_several_workers_leaves_the_first_GPUs_to_the_task_before_it(string visible, string first, string second)
+    {
+        Dictionary<string, string> variables = new(Variables(1)) { ["CUDA_VISIBLE_DEVICES"] = visible };
+
+        string output = await OutputAsync(variables, "echo $DPWA_NAME on $CUDA_VISIBLE_DEVICES.", "--workers", "2");
+
+        Assert.All([$"w1 on {first}.", $"w2 on {second}."], text => Assert.Contains(text, output));
+    }
+
     [Theory]
     [InlineData("cluster_key: {file: cluster.key}", "/cluster.key\"")]
     [InlineData("tls: certs", "/certs/authority.pem\"")]
@@ -51,9 +71,9 @@ public sealed class SchedulerTests : CommandTest
         ["PMIX_NAMESPACE"] = "7",
     };
 
-    private async Task<string> OutputAsync(Dictionary<string, string> variables, string script)
+    private async Task<string> OutputAsync(Dictionary<string, string> variables, string script, params string[] options)
     {
         TestLimits.NeedsLinux();
-        return (await Command.RunAsync(Folder.Location, variables, "run", "--", "sh", "-c", script)).OutputText;
+        return (await Command.RunAsync(Folder.Location, variables, ["run", .. options, "--", "sh", "-c", script])).OutputText;
     }
 }

@@ -82,7 +82,7 @@ internal sealed partial record GpuList(IReadOnlyList<string> Devices)
     {
         if (Devices.Count == 0) return null;
         int count = perWorker ?? 1;
-        return string.Join(',', Devices.Skip(worker * count % Devices.Count).Take(count));
+        return string.Join(',', Devices.Skip(worker % (Devices.Count / count) * count).Take(count));
     }
 
     /// <summary>

@@ -112,6 +112,27 @@ internal sealed record LaunchedTask(string By, string Name, int Index, int Count
     }
 
     /// <summary>
+    /// Returns the rank of this process among those that the innermost launcher has started on this machine; null if there is no
+    /// launcher. These processes share the machine's GPUs even if the launcher does not identify the workers, as in a sweep.
+    /// </summary>
+    public static int? FindLocalRank(LaunchEnvironment here)
+    {
+        string[] variables =
+        [
+            "LOCAL_RANK", "HOROVOD_LOCAL_RANK", "MV2_COMM_WORLD_LOCAL_RANK", .. KnownLaunchers.Select(launcher => launcher.LocalRank),
+            "SLURM_LOCALID",
+        ];
+        foreach (string variable in variables)
+        {
+            // Scripts for Transformers set LOCAL_RANK to -1 if there is no launcher.
+            if (int.TryParse(here.Text(variable), out int rank) && rank >= 0)
+                return rank;
+        }
+
+        return null;
+    }
+
+    /// <summary>
     /// Throws if the environment indicates several workers but does not identify this one or its peers. Otherwise, the
     /// worker would silently train alone.
     /// </summary>

@@ -86,6 +86,15 @@ public sealed class WorkerInfoTests : IDisposable
         Assert.Equal(new DataShard(1, 4), Find("RANK=1 WORLD_SIZE=4", "discovery: {folder: /shared/run}").Shard);
     }
 
+    [Theory]
+    [InlineData("DPWA_WORLD_SIZE=1 SLURM_LOCALID=1", 1)]
+    [InlineData("DPWA_WORLD_SIZE=1 SLURM_LOCALID=0 OMPI_COMM_WORLD_LOCAL_RANK=2", 2)]
+    [InlineData("DPWA_RANK=1 DPWA_WORLD_SIZE=2 SLURM_LOCALID=1 LOCAL_RANK=-1", 1)]
+    [InlineData("MV2_COMM_WORLD_RANK=1 MV2_COMM_WORLD_SIZE=2 MV2_COMM_WORLD_LOCAL_RANK=1", 1)]
+    [InlineData("DPWA_NAME=w2 DPWA_RANK=1 DPWA_WORLD_SIZE=2 SLURM_LOCALID=1", 0)]
+    public void The_local_rank_is_the_launchers_even_if_the_rank_is_not(string environment, int localRank) =>
+        Assert.Equal(localRank, Find(environment, TwoWorkers).LocalRank);
+
     /// <summary>Hydra moves each process to a folder of its own below that in which it was started.</summary>
     [Theory]
     [InlineData("DPWA_RANK=1 DPWA_WORLD_SIZE=2")]
