@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 
 from ._native import engine
@@ -49,7 +50,8 @@ def init(
       from ``os.environ``. Otherwise, frameworks would create a process group and wrap your model in
       ``DistributedDataParallel``.
     - If the launcher has made several GPUs visible, it keeps one for this worker, which appears as
-      ``cuda:0``.
+      ``cuda:0``. A worker keeps all GPUs that ``dpwa run --gpus-per-worker`` or
+      ``srun --gpus-per-task`` has given to it alone.
     - If there are several workers and you have not seeded PyTorch, it calls
       ``torch.manual_seed(0)``, so that all workers create the same initial weights.
 
@@ -110,7 +112,7 @@ def init(
 
     found = worker_info()
     if not is_island():
-        if found.world_size > 1 and _shares_gpus():
+        if _shares_gpus(found):
             _choose_gpu(found.local_rank)
         engine.hide(LAUNCHER)
     if found.world_size > 1:
@@ -135,17 +137,41 @@ def require_no_group_of_workers() -> None:
     init()
 
 
-def _shares_gpus() -> bool:
-    """Returns whether all workers see all GPUs, as under torchrun and mpirun."""
-    if "LOCAL_RANK" in os.environ:
-        return True
+def _shares_gpus(info: WorkerInfo) -> bool:
+    """Returns whether a launcher may have shown this worker the GPUs of its other processes.
+
+    They need not be peers: in a sweep, each is a run of its own.
+    """
     if "DPWA_NAME" in os.environ:
         return False  # dpwa run has assigned the GPUs
-    return any(name in os.environ for name in MPIRUN)
+    if "LOCAL_RANK" in os.environ:
+        return info.world_size > 1 or _count("WORLD_SIZE") > 1
+    # srun may set MPI's variables too, and then gives them its own number of tasks.
+    tasks = _count("SLURM_STEP_NUM_TASKS")
+    if any(_count(name) not in (1, tasks) for name in MPIRUN):
+        return True
+    return tasks > 1 and not _has_slurm_bound_gpus()
 
 
+def _count(variable: str) -> int:
+    """Returns the number of processes in a launcher's variable, or 1 if it has none."""
+    value = os.environ.get(variable, "")
+    return int(value) if value.isdecimal() else 1
+
+
+def _has_slurm_bound_gpus() -> bool:
+    """Returns whether this task sees just the GPUs that ``--gpus-per-task`` has asked for.
+
+    With ``--gpu-bind=none``, it sees those of the other tasks too.
+    """
+    per_task = os.environ.get("SLURM_GPUS_PER_TASK", "").rpartition(":")[2]  # "2" or "a100:2"
+    visible = os.environ.get("CUDA_VISIBLE_DEVICES")
+    return visible is not None and per_task == str(len(visible.split(",")))
+
+
+@functools.cache
 def _choose_gpu(local_rank: int) -> None:
-    """Restricts this worker to one GPU.
+    """Restricts this worker to one GPU, once.
 
     Without a process group, frameworks would use the first GPU in every worker, or all of them.
     """
