@@ -8,6 +8,8 @@ import shutil
 import subprocess
 import sys
 
+import pytest
+
 from dpwa._process import sitecustomize
 from tests.support.processes import run_python
 
@@ -30,6 +32,35 @@ def test_it_needs_only_the_standard_library_and_says_that_a_trainer_lacks_the_pa
 
     assert run.stderr.strip() == sitecustomize.NOT_INSTALLED % sys.executable
     assert run.returncode == 0
+
+
+@pytest.mark.parametrize("setter", ["launcher", "program"])
+@pytest.mark.parametrize(
+    ("reserved", "wanted", "expected"),
+    [
+        ("1", "0", "1"),
+        ("1", "0,1", "1"),
+        ("2,3", "0", "2"),
+        ("2,3", "3", "3"),
+        ("1", "", ""),
+        ("", "0", "0"),
+    ],
+)
+def test_a_worker_stays_on_its_reserved_gpus(tmp_path, setter, reserved, wanted, expected):
+    shutil.copy(sitecustomize.__file__, tmp_path)
+    visible = wanted if setter == "launcher" else reserved
+    program = f"""
+        import os
+        if {setter == "program"}:
+            os.environ["CUDA_VISIBLE_DEVICES"] = {wanted!r}
+        print(os.environ["CUDA_VISIBLE_DEVICES"])"""
+
+    *warnings, result = run_python(
+        program, PYTHONPATH=str(tmp_path), DPWA_RESERVED_GPUS=reserved, CUDA_VISIBLE_DEVICES=visible
+    ).splitlines()
+
+    assert result == expected
+    assert warnings == [sitecustomize.KEEPS_GPUS % (expected, wanted)] * (expected != wanted)
 
 
 def test_it_installs_nothing_when_the_package_imports_it():

@@ -93,6 +93,9 @@ internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Worke
         int? task = LaunchedTask.FindLocalRank(new());
         int workersBefore = (task ?? 0) * machineWorkers.Length;
 
+        // The only worker of a machine with several GPUs may choose any of them.
+        bool mayChooseGpu = task is null && machineWorkers.Length == 1 && gpus.Devices.Count > 1;
+
         string[] names = [.. WorkerNames.AllWorkers(options).Select(worker => worker.Name)];
         IReadOnlyList<string> logs = directory.WorkerLogs(names);
         return new LaunchPlan(config, [.. chosen.Select(Spec)], notes);
@@ -104,7 +107,9 @@ internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Worke
             // More threads than CPUs slow down every tensor operation.
             int threads = Affinity.Threads(cpus[share], machineWorkers.Length);
             string? gpu = gpus.For(workersBefore + share, request.GpusPerWorker);
-            return CreateSpec(request, config, worker.Name, rank, names.Length, threads, gpu) with
+            WorkerSpec spec = CreateSpec(request, config, worker.Name, rank, names.Length, threads, gpu);
+            spec.Environment[ReservedGpus.Variable] = mayChooseGpu ? null : gpu;
+            return spec with
             {
                 Cpus = request.Pin && Affinity.IsSupported ? cpus[share] : null,
                 LogFile = logs[rank],
@@ -148,6 +153,7 @@ internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Worke
         int? threads = Affinity.ThreadsUnderScheduler(Math.Max(1, launched.LocalCount))
             ?? (request.Ranks > 1 ? Environment.ProcessorCount : null);
         WorkerSpec worker = CreateSpec(request, config, launched.Name, launched.Shard.Rank, launched.Shard.WorldSize, threads, gpu);
+        worker.Environment[ReservedGpus.Variable] = gpu;
         return new LaunchPlan(config, [worker with { LogFile = directory.WorkerLogs([launched.Name])[0] }], notes);
     }
 
@@ -155,7 +161,7 @@ internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Worke
     private static MessageLine NoteOnGpus(string text, GpuList gpus) =>
         gpus.Devices.Count == 0 ? MessageLine.Warning(text) : MessageLine.Debug(text);
 
-    /// <summary>Returns the GPUs of a scheduler's task; null if there is nothing to choose from.</summary>
+    /// <summary>Returns the GPUs of a scheduler's task; null if it has none.</summary>
     private static string? GpusUnderScheduler(LaunchRequest request, WorkerInfo launched, List<MessageLine> notes)
     {
         GpuList gpus = request.Gpus;
@@ -166,9 +172,8 @@ internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Worke
         bool areOwn = count == perWorker && Environment.GetEnvironmentVariable(GpuList.Variable) is not null;
         gpus.Check(areOwn ? 1 : Math.Max(launched.LocalCount, launched.LocalRank + 1), perWorker, request.Command);
         if (count == 0 && gpus.Describe(workers: 1, perWorker) is { } none) notes.Add(NoteOnGpus(none, gpus));
-        if (count <= 1) return null;
         string? own = gpus.For(launched.LocalRank, perWorker);
-        notes.Add(MessageLine.Debug($"This worker uses {(perWorker > 1 ? "GPUs" : "GPU")} {own} of {count}."));
+        if (count > 1) notes.Add(MessageLine.Debug($"This worker uses {(perWorker > 1 ? "GPUs" : "GPU")} {own} of {count}."));
         return own;
     }
 

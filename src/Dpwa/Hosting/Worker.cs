@@ -136,6 +136,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             worker.Log.TrainsAlone(info.Description);
         else
             worker.Log.Identified(info.Description);
+        ReservedGpus.WarnIfReplaced(new(), worker.Log);
         return worker;
     }
 

@@ -171,6 +171,13 @@ internal static partial class LogMessages
     [LoggerMessage(30, LogLevel.Warning, "{Description}.")]
     public static partial void TrainsAlone(this ILogger logger, string description);
 
+    [LoggerMessage(
+        340,
+        LogLevel.Warning,
+        "dpwa run gave this worker GPU {Reserved}, but its command changed CUDA_VISIBLE_DEVICES to {Visible}, so workers may share a "
+            + "GPU. Remove that setting from your script, or gpu_ids from Accelerate's, and set the variable before dpwa run instead.")]
+    public static partial void SeesOtherGpus(this ILogger logger, string reserved, string visible);
+
     [LoggerMessage(295, LogLevel.Warning, "{Warning}")]
     public static partial void UnknownVariable(this ILogger logger, string warning);
 

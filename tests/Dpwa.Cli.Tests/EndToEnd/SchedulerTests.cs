@@ -21,6 +21,16 @@ public sealed class SchedulerTests : CommandTest
         Assert.True(File.Exists(Folder["dpwa-logs/7-1/rank1.log"]));
     }
 
+    [Theory]
+    [InlineData("a,b", "b")]
+    [InlineData("c", "c")]
+    public async Task The_GPU_of_a_task_is_reserved_for_it(string visible, string own)
+    {
+        Dictionary<string, string> variables = new(Variables(1)) { ["CUDA_VISIBLE_DEVICES"] = visible };
+
+        Assert.Contains($"reserved {own}.", await OutputAsync(variables, "echo reserved $DPWA_RESERVED_GPUS."));
+    }
+
     [Fact]
     public async Task The_tasks_of_a_sweep_get_different_GPUs()
     {

@@ -40,6 +40,17 @@ public sealed class IslandTests : CommandTest
     }
 
     [Theory]
+    [InlineData("a,b", 2, "w2 keeps [b]")]
+    [InlineData("b", 1, "w1 keeps [b]")]
+    [InlineData("a,b", 1, "w1 keeps []")]
+    public async Task GPUs_are_reserved_unless_the_only_worker_can_choose(string visible, int workers, string expected)
+    {
+        Command run = await RunAsync(Visible(visible), $"--workers {workers}", "echo \"$DPWA_NAME keeps [$DPWA_RESERVED_GPUS]\"");
+
+        Assert.Contains(expected, run.OutputText);
+    }
+
+    [Theory]
     [InlineData("--workers 2 --gpus-per-worker 2", "requires 4 GPUs for 2 workers, but this machine has only 3")]
     [InlineData("--invite --workers 2 --gpus-per-worker 4", "requires 4 GPUs for 1 worker")]
     [InlineData("--workers 1", "Add '--gpus-per-worker 2'")]

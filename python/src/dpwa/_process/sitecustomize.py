@@ -1,8 +1,9 @@
 """Prepares a Python program that ``dpwa run`` starts, before its first line runs.
 
 The command embeds this file, and puts a copy on ``PYTHONPATH`` (see PythonHooks.cs). Python imports
-a module of this name at startup. It has four jobs:
+a module of this name at startup. It has five jobs:
 
+- ``keep_gpus`` keeps a worker on the GPUs that ``dpwa run`` has reserved for it.
 - ``seed_*`` give all workers the same random state, so that they build the same model.
 - ``patch`` lets the package dpwa turn a framework's Trainer into a worker.
 - ``watch_steps`` stops a program that trains without having joined the run.
@@ -56,6 +57,9 @@ LAUNCHERS = ("accelerate", "accelerate.commands.launch", "conda")
 COMMON_SEED = "DPWA_COMMON_SEED"
 REQUIRE_JOIN = "DPWA_REQUIRE_JOIN"
 
+VISIBLE_GPUS = "CUDA_VISIBLE_DEVICES"
+RESERVED_GPUS = "DPWA_RESERVED_GPUS"  # see ReservedGpus.cs
+
 # PyTorch's CPU generator ignores the high bits of a seed. This one thus gives the same numbers as
 # the 0 of dpwa.init(), but Dpwa can tell later that the program has not chosen it.
 TORCH_SEED = 2**32
@@ -63,6 +67,11 @@ TORCH_SEED = 2**32
 WAITING = (
     "dpwa: debug: Waiting until this machine's first worker has prepared its data. To skip that, "
     "pass --no-stagger."
+)
+
+KEEPS_GPUS = (
+    "dpwa: warning: This worker stays on GPU %s, although its script or Accelerate's gpu_ids sets "
+    "CUDA_VISIBLE_DEVICES=%s. To choose the GPUs, set that variable before dpwa run."
 )
 
 NOT_INSTALLED = (
@@ -101,6 +110,38 @@ def is_launcher() -> bool:
 
 def has_imported_any(names: Iterable[str]) -> bool:
     return any(name in sys.modules for name in names)
+
+
+def keep_gpus(reserved: str) -> None:
+    """Undoes a choice of GPUs by ``accelerate launch``, a shell script or the program itself.
+
+    Each worker would make the same choice, so all would share those GPUs.
+
+    Trick: CUDA reads the variable at an unknown moment after the program has set it. ``os.environ``
+    therefore gets a class that corrects the value when it is assigned.
+    """
+    if not reserved:
+        return
+
+    class Environment(type(os.environ)):  # type: ignore[misc]
+        def __setitem__(self, name: str, value: str) -> None:
+            if name == VISIBLE_GPUS:
+                value = within_reserved(value, reserved)
+            super().__setitem__(name, value)
+
+    os.environ.__class__ = Environment
+    os.environ[VISIBLE_GPUS] = os.environ.get(VISIBLE_GPUS, reserved)
+
+
+def within_reserved(visible: str, reserved: str) -> str:
+    """Returns a list of GPUs, or as many of the reserved ones if it has others."""
+    wanted = [gpu.strip() for gpu in visible.split(",")]
+    own = reserved.split(",")
+    if visible in ("", "-1") or set(wanted) <= set(own):
+        return visible
+    kept = ",".join(own[: len(wanted)])
+    print(KEEPS_GPUS % (kept, visible), file=sys.stderr)
+    return kept
 
 
 def claim_common_seed() -> bool:
@@ -400,6 +441,7 @@ if __name__ == "sitecustomize":
     after_import["torch.optim.optimizer"] = watch_steps
     after_import.update(dict.fromkeys(PATCHED, patch))
 
+    keep_gpus(os.environ.get(RESERVED_GPUS, ""))
     seed_random(random)
     hold_after_import(os.environ.get("DPWA_HOLD", ""))
     sys.meta_path.insert(0, AfterImport(after_import))
