@@ -5,6 +5,8 @@
 #   sbatch array.sbatch dotnet out/MyTraining.dll
 #
 #SBATCH --array=0-3 --requeue
+# A worker needs about four CPUs.
+#SBATCH --cpus-per-task=4
 #SBATCH --output=worker-%a.log --open-mode=append
 # Send SIGTERM one minute before the time limit, so that the program can save a checkpoint.
 #SBATCH --signal=B:TERM@60

@@ -5,7 +5,9 @@
 #   sbatch train.sbatch dotnet out/MyTraining.dll
 #
 #SBATCH --nodes=4 --ntasks-per-node=1 --no-kill
+# A worker needs about four CPUs. Some versions of srun do not inherit that option, so it is repeated below.
+#SBATCH --cpus-per-task=4
 #SBATCH --output=train.log
 # Send SIGTERM one minute before the time limit, so that the program can save a checkpoint.
 #SBATCH --signal=TERM@60
-exec srun --no-kill dpwa run -- "$@"
+exec srun --cpus-per-task="$SLURM_CPUS_PER_TASK" --no-kill dpwa run -- "$@"

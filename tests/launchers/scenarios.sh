@@ -72,7 +72,7 @@ least=$((20 + $(accuracies alone.log)))
 
 "$slurm" run srun --nodes 4 dotnet out/Digits.dll "${options[@]}" > srun.log 2>&1
 expect 4 "srun: four nodes" srun.log
-"$slurm" run srun --nodes 1 --ntasks 4 --overcommit dotnet out/Digits.dll "${options[@]}" > one-node.log 2>&1
+"$slurm" run srun --nodes 1 --ntasks 4 dotnet out/Digits.dll "${options[@]}" > one-node.log 2>&1
 expect 4 "srun: four tasks on one node" one-node.log
 
 "$slurm" run sbatch array.sbatch dotnet out/Digits.dll "${options[@]}" --steps 12000 > /dev/null

@@ -40,7 +40,9 @@ SlurmdTimeout=15
 KillWait=5
 PreemptType=preempt/partition_prio
 PreemptMode=REQUEUE
-NodeName=node[01-04]
+# The examples ask for four CPUs, which this machine may not have.
+SlurmdParameters=config_overrides
+NodeName=node[01-04] CPUs=4
 PartitionName=main Nodes=ALL Default=YES
 PartitionName=urgent Nodes=ALL PriorityTier=2
 CONF
