@@ -139,7 +139,7 @@ class Comparison:
         together(alone.execute, lambda: workers.execute(len(exit_codes)))
         self._keep_output(alone, workers)
 
-        assert alone.codes == [0], f"{alone.end()}\nThe program fails even alone."
+        assert alone.codes == [0], f"{alone.end()}\nThe program fails even without peers."
         assert workers.codes == list(exit_codes), workers.end()
         self._check_learning(alone, workers, has_fault)
         assert min(workers.steps()) >= least_share * sum(workers.steps())
@@ -160,7 +160,8 @@ class Comparison:
         self._record("loss", f"{workers.noted('loss'):.2f} (alone {alone.noted('loss'):.2f})")
         self._record("gain", f"{gain:.2f}")
         self._record("steps", " + ".join(map(str, workers.steps())))
-        self._record("copies", "asynchronous" if workers.noted("is_asynchronous") else "blocking")
+        is_asynchronous = any(notes.get("is_asynchronous") for notes in workers.notes())
+        self._record("copies", "asynchronous" if is_asynchronous else "blocking")
         assert gain >= LEAST_GAIN
         if not has_fault:
             self._record("gap", f"{workers.gap():.2f}")

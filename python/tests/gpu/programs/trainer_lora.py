@@ -18,7 +18,7 @@ class Generate(TrainerCallback):
         tokens, _ = tasks.texts(2, tasks.VALIDATION)
         prompts = tokens[:, :5].to(args.device)
         model.eval()
-        with torch.inference_mode():
+        with torch.inference_mode(not notes.IS_SIMULATED):  # the simulated GPU does not support it
             model.generate(
                 input_ids=prompts,
                 attention_mask=torch.ones_like(prompts),
