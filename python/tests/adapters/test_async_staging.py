@@ -7,6 +7,7 @@ import inspect
 import struct
 import threading
 import types
+import weakref
 
 import pytest
 import torch
@@ -42,8 +43,8 @@ MUTANTS = {
         "pass",
     ),
     "reads and corrections share a buffer": (
-        "self._read, self._correction = buffers",
-        "self._read = self._correction = buffers[0]",
+        "self._read, self._correction = map(DeviceBuffer, buffers)",
+        "self._read = self._correction = DeviceBuffer(buffers[0])",
     ),
     "the buffer of a correction is given back too early": (
         "expect(self._read_sent,",
@@ -177,16 +178,27 @@ class TestSteps:
             assert status["loss"] == 8
             assert status["decisions"]["stagesAsynchronously"] is True
 
-    def test_a_model_that_has_left_the_gpu_keeps_none_of_its_memory_after_the_next_step(
-        self, settings
-    ):
+    @pytest.mark.parametrize("steps", [0, 1, 4])
+    def test_a_model_that_leaves_the_gpu_frees_its_memory_at_once(self, settings, steps):
         net = nn.Sequential(*(nn.Linear(64, 64) for _ in range(50))).cuda()
         optimizer = torch.optim.SGD(net.parameters(), 0.1)
         with dpwa.Training(net, optimizer, 100, name="w1", config_file=cluster(1, settings)):
-            for _ in range(4):
+            for _ in range(steps):
                 optimizer.step()
             torch.cuda.synchronize()
             before = GPU.device_bytes
             net.cpu()
-            optimizer.step()
             assert before - GPU.device_bytes == 4 * sum(map(torch.numel, net.parameters()))
+            optimizer.step()
+
+    def test_a_closed_training_leaves_no_pinned_buffers_to_the_garbage_collector(self, settings):
+        net = nn.Linear(8, 8).cuda()
+        optimizer = torch.optim.SGD(net.parameters(), 0.1)
+        with dpwa.Training(
+            net, optimizer, 100, name="w1", config_file=cluster(1, settings)
+        ) as training:
+            for _ in range(4):
+                optimizer.step()
+            buffers = [weakref.ref(host) for host in training.worker.core._async_staging._hosts]
+        assert buffers
+        assert [buffer() for buffer in buffers] == [None] * len(buffers)

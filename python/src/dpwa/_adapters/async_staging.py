@@ -14,7 +14,7 @@ import math
 import queue
 import threading
 import weakref
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Callable
 
 import torch
@@ -24,10 +24,10 @@ from .._frameworks import torch_internals
 from .._native.abi import ADD_TO_VARIANCE, READ, UPDATE
 from .._native.log import LOGGER
 from .._native.staging import NO_BUFFERS, HostBuffers, Range
-from .shards import is_distributed
+from .shards import Shard, is_distributed, shard_of
 from .staging import empty_bytes, next_power_of_two
-from .updates import apply_updates
-from .views import Views
+from .updates import Update, apply_updates
+from .views import DeviceBuffer, in_batches
 
 # A buffer holds the reads of one step. Its size is USUAL_BYTES, less for a small model, or 1/16 of
 # a large model.
@@ -71,8 +71,8 @@ class AsyncStaging:
         self._state = _State.UNALLOCATED if torch_internals.can_copy_each() else _State.CLOSED
         self._device: torch.device | None = None
         self._hosts: list[torch.Tensor] = []  #: the engine may use them until it is closed
+        self._size = 0  #: of each buffer, in bytes
         self._may_grow = True
-        self._views = Views(self._is_leader)
         self._step_end: torch.cuda.Event | None = None
 
         # A request that a signal has interrupted is retried. These record how far it had come.
@@ -82,7 +82,6 @@ class AsyncStaging:
     def offer(self, tensors: Sequence[torch.Tensor], count: int) -> HostBuffers:
         """Returns host buffers, or none if staging must be synchronous. The device must be idle."""
         self.is_active = False
-        self._views.clear()
         by_index = dict(enumerate(tensors))
         if self._state is _State.UNALLOCATED and self._are_on_one_gpu(by_index):
             self._try_to_allocate(tensors[0].device, _buffer_size(tensors), count)
@@ -97,7 +96,7 @@ class AsyncStaging:
         """
         try:
             while self._may_grow and 0 < len(self._hosts) < count:
-                self._hosts.append(empty_bytes(len(self._read), "cpu", pin_memory=True))
+                self._hosts.append(empty_bytes(self._size, "cpu", pin_memory=True))
         except RuntimeError as error:
             self._may_grow = False
             LOGGER.warning(
@@ -105,7 +104,7 @@ class AsyncStaging:
                 "steps wait for the GPU: %s",
                 error,
             )
-        return HostBuffers([host.data_ptr() for host in self._hosts], len(self._read))
+        return HostBuffers([host.data_ptr() for host in self._hosts], self._size)
 
     def end_step(self, loss: object) -> None:
         """Keeps the host at most one step ahead of the device, and fetches the previous loss.
@@ -136,12 +135,12 @@ class AsyncStaging:
             # This retries a request that was complete. The engine may have refilled its buffers.
             return True
 
-        self._views.follow(tensors)
+        shards = {index: shard_of(tensor, self._is_leader) for index, tensor in tensors.items()}
         reads = [one for one in ranges if one.action == READ]
-        is_sharded = any(is_distributed(tensors[one.tensor]) for one in reads)
+        is_sharded = self._is_island and any(is_distributed(tensors[one.tensor]) for one in reads)
         with torch.cuda.device(self._device):
             read = self._begin_read(reads, is_sharded)
-            self._queue_in_order(ranges, ticket)
+            self._queue_in_order(ranges, shards, ticket)
             if is_sharded:
                 dist.reduce(read, 0)  # each byte is 0 in all ranks but one
             if self._is_leader:
@@ -151,14 +150,22 @@ class AsyncStaging:
         return True
 
     def free(self) -> None:
-        """Frees the device memory."""
+        """Frees the device memory, the streams and the events."""
         if self._state is _State.READY:
             torch.cuda.synchronize(self._device)
             self._arrivals.close()
-            self._views.clear()
-            del self._read, self._correction
+            del self._read, self._correction, self._host_loss
+            del self._to_host, self._to_device, self._read_sent, self._correction_used
+        self._step_end = None
         self.is_active = False
         self._state = _State.CLOSED
+
+    def free_host_buffers(self) -> None:
+        """Call it once the engine is closed.
+
+        If they were left to the garbage collector, a forked loader could free them, and abort.
+        """
+        self._hosts = []
 
     def _accepts(self, tensors: Mapping[int, torch.Tensor]) -> bool:
         return self._state is _State.READY and self._fit(tensors, self._device)
@@ -192,7 +199,8 @@ class AsyncStaging:
                 error,
             )
             return
-        self._read, self._correction = buffers
+        self._size = size
+        self._read, self._correction = map(DeviceBuffer, buffers)
         self._to_host = torch.cuda.Stream(device)
         self._to_device = torch.cuda.Stream(device)
         # Each buffer on the device has an event after which it may be overwritten.
@@ -202,32 +210,34 @@ class AsyncStaging:
         self._device = device
         self._state = _State.READY
 
-    def _queue_in_order(self, ranges: Sequence[Range], ticket: int) -> None:
+    def _queue_in_order(
+        self, ranges: Sequence[Range], shards: dict[int, Shard], ticket: int
+    ) -> None:
         """Queues each group of consecutive reads, or of corrections from the same host buffer."""
         groups = itertools.groupby(ranges, lambda one: (one.action == READ, one.buffer))
         for number, ((is_read, _), group) in enumerate(groups):
             if is_read:
-                self._gather(list(group))
+                self._gather(group, shards)
                 continue
             mark = (ticket, number)
             if mark <= self._last_corrected:
                 continue  # this is a retry, which must not apply a correction twice
             try:
-                self._correct(list(group), mark)
+                self._correct(list(group), shards, mark)
             finally:
                 self._correction_used = _record(torch.cuda.current_stream())
 
     def _begin_read(self, reads: list[Range], is_sharded: bool) -> torch.Tensor:
         torch.cuda.current_stream().wait_event(self._read_sent)
-        read = self._read[: _end_of(reads)]
+        read = self._read.memory[: _end_of(reads)]
         if is_sharded:
             read.zero_()
         return read
 
-    def _gather(self, ranges: list[Range]) -> None:
-        pairs = [pair for one in ranges for pair in self._views.of(one, self._read)]
-        if pairs:
-            torch_internals.copy_each([packed for _, packed in pairs], [live for live, _ in pairs])
+    def _gather(self, ranges: Iterable[Range], shards: dict[int, Shard]) -> None:
+        pairs = (pair for one in ranges for pair in self._read.pairs(one, shards[one.tensor]))
+        for live, packed in in_batches(pairs):
+            torch_internals.copy_each(packed, live)
 
     def _send(self, read: torch.Tensor, host: torch.Tensor, ticket: int) -> None:
         # The host buffer may hold this step's additions. The training stream has waited for their
@@ -236,28 +246,30 @@ class AsyncStaging:
         with torch.cuda.stream(self._to_host):
             host[: len(read)].copy_(read, non_blocking=True)
         self._read_sent = _record(self._to_host)
-        self._arrivals.expect(self._read_sent, ticket, self._read, self._correction)
+        self._arrivals.expect(self._read_sent, ticket, self._read.memory, self._correction.memory)
 
-    def _correct(self, ranges: list[Range], mark: tuple[int, int]) -> None:
-        correction = self._correction[: _end_of(ranges)]
+    def _correct(
+        self, ranges: list[Range], shards: dict[int, Shard], mark: tuple[int, int]
+    ) -> None:
+        correction = self._correction.memory[: _end_of(ranges)]
         if self._is_leader:
             self._receive(correction, self._hosts[ranges[0].buffer])
         if self._is_island:
             dist.broadcast(correction, 0)
-        targets = []
-        addends = []
+        additions = []
         updates = []
         for one in ranges:
+            shard = shards[one.tensor]
             if one.action == UPDATE:
-                updates.append(self._views.update_of(one, self._correction))
+                entries = self._correction.elements(one, torch.int32).view(-1, 3)
+                updates.append(Update(shard, one.start // shard.values.element_size(), entries))
                 continue
-            for live, packed in self._views.of(one, self._correction):
+            for live, packed in self._correction.pairs(one, shard):
                 if one.action == ADD_TO_VARIANCE:
                     packed = torch.maximum(packed, live * -0.5)  # a variance falls by at most half
-                targets.append(live)
-                addends.append(packed)
+                additions.append((live, packed))
         self._last_corrected = mark
-        if targets:
+        for targets, addends in in_batches(additions):
             torch_internals.add_each(targets, addends)
         if updates:
             apply_updates(updates)

@@ -110,6 +110,8 @@ class TorchCore(WorkerCore):
         self._remove_hooks()
         self._staging.free()
         self._async_staging.free()
+        if not self._handle.is_open:
+            self._async_staging.free_host_buffers()
         self._exchanged.release()
 
     # Calls to the engine
@@ -192,6 +194,7 @@ class TorchCore(WorkerCore):
 
     # Requests of the engine; see dpwa_staging in dpwa.h
 
+    @torch.no_grad()
     def serve(self, request: Request) -> bool:
         if request.kind == abi.QUEUE:
             return self._queue(request)

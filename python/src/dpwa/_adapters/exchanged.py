@@ -37,7 +37,7 @@ class ExchangedTensors:
         tensors = model.tensors()
         #: The memory that the engine uses. A tensor that has left the model keeps its last memory,
         #: because peers may still train it.
-        self.values = {name: tensors[name].detach() for name in self._names}
+        self.values = {name: _held(tensors[name]) for name in self._names}
         #: the exchanged tensors that were still in the model at the last scan
         self.present: dict[str, torch.Tensor] = {}
         self._initial_names = set(tensors)
@@ -57,7 +57,7 @@ class ExchangedTensors:
             name = self._names[index]
             if name in self.present:
                 # An assignment to .data, as in net.to(), gives the same object other memory.
-                self.values[name] = self.present[name].detach()
+                self.values[name] = _held(self.present[name])
             tensors[index] = self.values[name]
         return tensors
 
@@ -71,7 +71,7 @@ class ExchangedTensors:
             self._follow_changes(tensors)
             self._structure = structure
         for name, tensor in self.present.items():
-            self.values[name] = tensor.detach()
+            self.values[name] = _held(tensor)
         self._found = [self._expected_lookup(index) for index in range(len(self._names))]
         self._warnings.report(Problem.OptimizerKeepsWeights, self._model.optimizers.weight_copies())
 
@@ -87,7 +87,7 @@ class ExchangedTensors:
         forms = {name: _form_of(tensors[name]) for name in self._names if name in tensors}
         if forms != self._initial_forms:
             return False
-        self.values = {name: tensors[name].detach() for name in self._names}
+        self.values = {name: _held(tensors[name]) for name in self._names}
         self._structure = []
         self.scan()
         return True
@@ -114,7 +114,9 @@ class ExchangedTensors:
         """Updates ``present``, and warns about each tensor that is not averaged any more."""
         remaining = {name: tensors[name] for name in self._names if name in tensors}
         sharded = [name for name, one in remaining.items() if self._model.problem_of_shards(one)]
-        reshaped = [name for name, one in remaining.items() if one.shape != self.values[name].shape]
+        reshaped = [name for name, one in remaining.items() if one.shape != self._shape_of(name)]
+        for name in reshaped:
+            self.values[name] = _with_shape(self.values[name], self._shape_of(name))
         unusable = {*sharded, *reshaped}
         self.present = {name: one for name, one in remaining.items() if name not in unusable}
         self._warnings.report(Problem.ShardedParameters, sharded)
@@ -130,6 +132,9 @@ class ExchangedTensors:
         changes += [f"{name} (new)" for name in new if self._handle.accepts(name)]
         self._warnings.report(Problem.ModelHasChanged, changes)
 
+    def _shape_of(self, name: str) -> torch.Size:
+        return self._initial_forms[name][0]
+
     def _is_tied(self, missing_name: str) -> bool:
         """A scan lists tied parameters under their first name only, but a lookup finds each."""
         return isinstance(find(self._model.net, missing_name.split(".")), torch.nn.Parameter)
@@ -137,3 +142,23 @@ class ExchangedTensors:
 
 def _form_of(tensor: torch.Tensor) -> tuple[torch.Size, torch.dtype]:
     return tensor.shape, tensor.dtype
+
+
+def _held(tensor: torch.Tensor) -> torch.Tensor:
+    """Returns the object by which to keep a tensor between two steps.
+
+    An alias survives an assignment to ``.data``. On a device, it would keep the memory that
+    ``model.cpu()`` is meant to free.
+    """
+    return tensor.detach() if tensor.is_cpu else tensor
+
+
+def _with_shape(tensor: torch.Tensor, shape: torch.Size) -> torch.Tensor:
+    """Returns what is left of a tensor that was resized in place, such as a grown embedding."""
+    if tensor.shape == shape:
+        return tensor
+    old = tensor.new_zeros(shape)
+    if tensor.dim() == len(shape):
+        common = tuple(slice(min(sizes)) for sizes in zip(tensor.shape, shape))
+        old[common] = tensor.detach()[common]
+    return old

@@ -1,69 +1,59 @@
-"""The views between which asynchronous staging copies."""
+"""The views between which asynchronous staging copies.
+
+No view of the model outlasts a step, because it would keep the memory that ``model.cpu()`` frees.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator
 
 import torch
 
-from .._frameworks import torch_internals
 from .._native.abi import READ
 from .._native.staging import Range
-from .shards import Shard, shard_of
-from .updates import Update
+from .shards import Shard
 
-MAX_CACHED_RANGES = 8192
+Pair = tuple[torch.Tensor, torch.Tensor]
 
 
-class Views:
-    """Turns the engine's ranges into matching views of the model and of a buffer on the device.
+class DeviceBuffer:
+    """Bytes on a device, which hold ranges of tensors of any dtype."""
 
-    The sampled elements recur in every step, and so do AD-PSGD's ranges, so the views are cached.
-    """
+    def __init__(self, memory: torch.Tensor) -> None:
+        self.memory = memory
+        self._typed: dict[torch.dtype, torch.Tensor] = {}
 
-    def __init__(self, is_leader: bool) -> None:
-        self._is_leader = is_leader
-        self._shards: dict[int, Shard] = {}
-        self._cache: dict[tuple[int, ...], list[tuple[torch.Tensor, torch.Tensor]]] = {}
-
-    def follow(self, tensors: Mapping[int, torch.Tensor]) -> None:
-        """Takes the tensors of a step, and clears the cache if one of them has moved in memory."""
-        for index, tensor in tensors.items():
-            old = self._shards.get(index)
-            if old is not None:
-                if _has_same_memory(old.values, torch_internals.local_tensor(tensor)):
-                    continue
-                self._cache.clear()
-            self._shards[index] = shard_of(tensor, self._is_leader)
-        if len(self._cache) > MAX_CACHED_RANGES:
-            self._cache.clear()
-
-    def of(self, part: Range, buffer: torch.Tensor) -> list[tuple[torch.Tensor, torch.Tensor]]:
-        """Returns pairs of a view of the live tensor and one of the buffer, which cover a range."""
-        key = part.tensor, part.start, part.length, part.action, part.offset
-        pairs = self._cache.get(key)
-        if pairs is None:
-            pairs = self._create(part, buffer)
-            self._cache[key] = pairs
-        return pairs
-
-    def update_of(self, part: Range, buffer: torch.Tensor) -> Update:
-        """Returns the entries of a range whose action is ``UPDATE``."""
-        shard = self._shards[part.tensor]
-        entries = buffer[part.offset : part.offset + part.length].view(torch.int32)
-        return Update(shard, part.start // shard.values.element_size(), entries.view(-1, 3))
-
-    def clear(self) -> None:
-        self._shards = {}
-        self._cache = {}
-
-    def _create(self, part: Range, buffer: torch.Tensor) -> list[tuple[torch.Tensor, torch.Tensor]]:
-        shard = self._shards[part.tensor]
+    def pairs(self, part: Range, shard: Shard) -> Iterable[Pair]:
+        """Returns pairs of a view of a live tensor and one of this buffer, which cover a range."""
         if part.action == READ and not shard.is_source:
-            return []  # another rank of the island reads these elements
-        flat = buffer[part.offset : part.offset + part.length].view(shard.values.dtype)
-        return list(shard.pair(flat, part.start // flat.element_size()))
+            return ()  # another rank of the island reads these elements
+        live = shard.values
+        size = live.element_size()
+        packed = self.elements(part, live.dtype)
+        if not (shard.is_whole and live.is_contiguous()):
+            return shard.pair(packed, part.start // size)
+
+        # A step has hundreds of ranges, and this takes one operation instead of three.
+        start = live.storage_offset() + part.start // size
+        return ((live.as_strided((part.length // size,), (1,), start), packed),)
+
+    def elements(self, part: Range, dtype: torch.dtype) -> torch.Tensor:
+        """Returns the place of a range in this buffer."""
+        typed = self._typed.get(dtype)
+        if typed is None:
+            typed = self._typed[dtype] = self.memory.view(dtype)
+        size = typed.element_size()
+        return typed.as_strided((part.length // size,), (1,), part.offset // size)
 
 
-def _has_same_memory(old: torch.Tensor, new: torch.Tensor) -> bool:
-    return old.data_ptr() == new.data_ptr() and old.stride() == new.stride()
+def in_batches(pairs: Iterable[Pair]) -> Iterator[tuple[list[torch.Tensor], list[torch.Tensor]]]:
+    """Yields lists of live views and of their counterparts, for PyTorch's foreach operators.
+
+    One view of another dtype or layout would make those launch a kernel for each view of a list.
+    """
+    batches: dict[tuple[torch.dtype, bool], tuple[list[torch.Tensor], list[torch.Tensor]]] = {}
+    for live, packed in pairs:
+        lives, counterparts = batches.setdefault((live.dtype, live.is_contiguous()), ([], []))
+        lives.append(live)
+        counterparts.append(packed)
+    yield from batches.values()

@@ -135,6 +135,8 @@ class StepRates:
         self._restore()
         while self._hooks:
             self._hooks.pop().remove()
+        if self._probe:
+            self._probe.free()
 
     def _before_step(
         self, optimizer: Optimizer, args: tuple[Any, ...], kwargs: dict[str, Any]

@@ -60,6 +60,12 @@ class SlopeProbe:
         """Call it in place of :meth:`measure`, so that no displacement spans several steps."""
         self._weights.clear()
 
+    def free(self) -> None:
+        """Drops what it holds of a GPU. A forked loader aborts if its garbage has such objects."""
+        self.forget()
+        self._slope = None
+        self._in_flight = None
+
     def take(self) -> abi.Slope:
         """Returns the measurement of this step. From a GPU, the value is that of the one before."""
         slope = abi.Slope(self._is_readable, self.has_schedule_risen, self._take_value())
