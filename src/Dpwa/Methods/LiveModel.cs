@@ -79,7 +79,7 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
     public void StopDevice()
     {
         AwaitDevice();
-        Queue?.Discard(isLost: false);
+        Queue?.Discard();
     }
 
     /// <summary>Syncs the live model with the shared state, and restores it from that if it is not finite.</summary>

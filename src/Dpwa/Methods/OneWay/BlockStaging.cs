@@ -42,11 +42,9 @@ internal sealed class BlockStaging(WorkerContext context, WorkerPolicies policie
     /// <summary>Applies all pending changes after a step, and visits the blocks that are due. Returns false after a NaN.</summary>
     public bool Step()
     {
-        StagingQueue? queue = live.Queue;
         if (TryQueueStep())
             return true;
-        live.AwaitDevice();
-        queue?.Flush();
+        live.StopDevice();
 
         TimeSpan began = context.Now;
         Sample();
@@ -55,7 +53,7 @@ internal sealed class BlockStaging(WorkerContext context, WorkerPolicies policie
         Update();
         runner.EndRound(_round, context.Now - began);
         if (!runner.HasFoundNotFinite && !live.HasInfinities)
-            queue?.TryStart();
+            live.Queue?.TryStart();
         return !runner.HasFoundNotFinite;
     }
 

@@ -35,6 +35,10 @@ internal sealed class LockStripes(WorkerContext context, StripeMap map, Func<Wei
     private const int MinParallelBlocks = 128;
 
     private readonly (Lock Lock, WeightBlock Block)[] _stripes = [.. Enumerable.Range(0, map.Count).Select(_ => (new Lock(), create()))];
+
+    /// <summary>Held while all stripes are wanted. A lock is not fair, so a thread with many blocks would otherwise keep its stripe.</summary>
+    private readonly Lock _turnstile = new();
+
     private Action<int>? _runStripe;
     private (List<int> Blocks, Action<int> Action) _work;
 
@@ -53,14 +57,18 @@ internal sealed class LockStripes(WorkerContext context, StripeMap map, Func<Wei
         if (isWorthThreads && context.TryRunInParallel(_stripes.Length, _runStripe ??= RunStripe))
             return;
         for (int i = 0; i < blocks.Count; i++)
-            action(i);
+            RunInTurn(action, i);
     }
 
     /// <summary>Locks all stripes, for a change of the whole state.</summary>
     public Scope EnterAll()
     {
-        foreach ((Lock one, _) in _stripes)
-            one.Enter();
+        lock (_turnstile)
+        {
+            foreach ((Lock one, _) in _stripes)
+                one.Enter();
+        }
+
         return new(this);
     }
 
@@ -70,8 +78,15 @@ internal sealed class LockStripes(WorkerContext context, StripeMap map, Func<Wei
         for (int i = 0; i < blocks.Count; i++)
         {
             if (map.Of(blocks[i]) == stripe)
-                action(i);
+                RunInTurn(action, i);
         }
+    }
+
+    private void RunInTurn(Action<int> action, int position)
+    {
+        _turnstile.Enter();
+        _turnstile.Exit();
+        action(position);
     }
 
     /// <summary>The time for which all stripes are locked.</summary>

@@ -74,7 +74,7 @@ internal sealed class MethodRunner
         _filter = new(context.Options.Policies.OutlierFilter, layout.Tensors.Length);
         _cycles = new(replica, _filter);
         _publisher = publisher;
-        _schedule = new(Blocks, Math.Max(1, method.VisitInterval), first: random.Next(Blocks.Length));
+        _schedule = new(Blocks, first: random.Next(Blocks.Length));
         LockStripes = new(context, stripes, () => new(_pending, _filter, _publisher, context.Peers, new(random.Next())));
     }
 
@@ -103,8 +103,8 @@ internal sealed class MethodRunner
     /// <inheritdoc cref="PendingChanges.NeedsHost"/>
     public bool NeedsHost => _pending.NeedsHost;
 
-    /// <inheritdoc cref="PendingChanges.Updates"/>
-    public long Updates => _pending.Updates;
+    /// <summary>The changes that the live model lacks, for a device's jobs.</summary>
+    public PendingChanges Pending => _pending;
 
     /// <inheritdoc cref="Publisher.Workers"/>
     public int Workers => _publisher.Workers;
@@ -175,13 +175,6 @@ internal sealed class MethodRunner
         return anchor;
     }
 
-    /// <summary>Marks a block for a reset to the anchor.</summary>
-    public void Reset(int block)
-    {
-        using (LockStripes.Enter(block))
-            _pending.Reset(block);
-    }
-
     /// <summary>Marks the whole model for a reset to the anchor.</summary>
     public void ResetAll()
     {
@@ -203,7 +196,7 @@ internal sealed class MethodRunner
     {
         round.Clear();
         if (_hasWholeAnchor)
-            _schedule.Plan(round, _publisher.HasRoom, time, tryClaim);
+            _schedule.Plan(round, Math.Max(1, _method.VisitInterval), _publisher.HasRoom, time, tryClaim);
     }
 
     /// <summary>Divides the budget of the links among the blocks of a round.</summary>
@@ -211,7 +204,10 @@ internal sealed class MethodRunner
     {
         if (round.Count == 0)
             return;
-        _schedule.Begin(round, _publisher.Budget);
+        double budget = _publisher.Budget;
+        _schedule.Begin(round, budget);
+        if (Workers > 1)
+            _method.Pace(budget / _publisher.StepsInRound / _elements, Workers);
         if (_policies.HasJumped)
             _filter.Suspect(ChangeFilter.Self);
     }
@@ -224,7 +220,7 @@ internal sealed class MethodRunner
         _schedule.End(round, duration);
         if (_hasWholeAnchor)
             SendLedger();
-        if (_schedule.IsBehind && Workers > 1)
+        if (_schedule.IsBehind(_method.VisitInterval) && Workers > 1)
             _context.Log.Once("rare visits")?.VisitsAreRare(StepsPerVisit, _method.VisitInterval);
         _cycles.CountVisits(round.Count);
     }
@@ -255,29 +251,14 @@ internal sealed class MethodRunner
         }
     }
 
-    /// <summary>
-    /// Visits a copy of a block from a device. All changes that the device had not applied before the read are still pending.
-    /// </summary>
+    /// <summary>Visits a copy of a block from a device.</summary>
     public void VisitCopy(int block, Span<byte> copy)
     {
         using (LockStripes.Enter(block))
         {
+            _pending.CompleteRead(block, copy);
             _pending[block]?.ApplyTo(copy);
             Visit(block, copy, isLive: false);
-        }
-    }
-
-    /// <summary>Hands the pending changes of a block to a device, unless they do not fit. Returns false in that case.</summary>
-    public bool TryHandOver(int block, Func<int, BlockChange, bool> tryTake)
-    {
-        using (LockStripes.Enter(block))
-        {
-            if (_pending[block] is not { } change)
-                return true;
-            bool isTaken = tryTake(block, change);
-            if (isTaken)
-                _pending.Remove(block);
-            return isTaken;
         }
     }
 

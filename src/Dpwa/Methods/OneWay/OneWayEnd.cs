@@ -104,10 +104,7 @@ internal sealed class OneWayEnd(
     /// </summary>
     private bool TryOverwriteAnchorWithWeights(bool isConstrained, int stepsToMix)
     {
-        if (isConstrained)
-            live.Queue?.Discard(isLost: false);
-        else
-            live.Queue?.Flush();
+        live.Queue?.Discard();
         if (runner.HasFoundNotFinite && live.Recovers)
             runner.ResetAll();
         replica.Ledgers.JoinLedgers(streams.IsModelIncomplete);

@@ -4,7 +4,10 @@ using Dpwa.Tensors;
 namespace Dpwa.Methods.OneWay;
 
 /// <summary>The changes that wait for the training thread, block by block. The caller holds the lock of the block's stripe.</summary>
-/// <remarks>A block can instead be marked for a <i>reset</i> to the anchor, which replaces or restores a model.</remarks>
+/// <remarks>
+/// A block can instead be marked for a <i>reset</i> to the anchor, which replaces or restores a model. While a copy of a block is on its
+/// way from a device, the changes that the device gets are also kept here, so that the visit knows exactly which ones the copy lacks.
+/// </remarks>
 /// <param name="blocks">The blocks.</param>
 /// <param name="stripes">Their stripes.</param>
 internal sealed class PendingChanges(Piece[] blocks, StripeMap stripes)
@@ -18,6 +21,10 @@ internal sealed class PendingChanges(Piece[] blocks, StripeMap stripes)
     private static readonly BlockChange ResetMark = new(new SpareMemory());
 
     private readonly BlockChange?[] _changes = new BlockChange?[blocks.Length];
+
+    /// <summary>For each block, whether it is being read, and the changes that the device has got since.</summary>
+    private readonly (bool IsUnderWay, BlockChange? Missed)[] _reads = new (bool, BlockChange?)[blocks.Length];
+
     private readonly SpareMemory[] _spare = [.. Enumerable.Range(0, stripes.Count).Select(_ => new SpareMemory())];
     private readonly long _weightCount = blocks.Sum(block => (long)block.Count);
     private int _blocksNeedingHost;
@@ -84,18 +91,54 @@ internal sealed class PendingChanges(Piece[] blocks, StripeMap stripes)
     }
 
     /// <summary>Removes the changes or the mark of a block.</summary>
-    public void Remove(int block)
-    {
-        if (Resets(block) || this[block] is { IsCrowded: true })
-            Interlocked.Decrement(ref _blocksNeedingHost);
-        if (this[block] is { } change)
-        {
-            Interlocked.Add(ref _updateBytes, -change.UpdateBytes);
-            change.Clear();
-            _spare[stripes.Of(block)].Changes.Push(change);
-        }
+    public void Remove(int block) => Recycle(block, Take(block));
 
+    /// <summary>Removes the changes of a block, because a device will apply them.</summary>
+    /// <remarks>Only two jobs take turns, so this happens at most once between a read and its visit.</remarks>
+    public void HandOver(int block)
+    {
+        if (IsRead(block))
+            _reads[block].Missed = Take(block);
+        else
+            Remove(block);
+    }
+
+    public bool IsRead(int block) => _reads[block].IsUnderWay;
+
+    /// <summary>Records that a device copies a block, after the changes that it has got so far.</summary>
+    public void BeginRead(int block) => _reads[block].IsUnderWay = true;
+
+    /// <summary>Applies to the copy of a block the changes that the device has got since the read, and ends that.</summary>
+    public void CompleteRead(int block, Span<byte> copy)
+    {
+        _reads[block].Missed?.ApplyTo(copy);
+        EndRead(block);
+    }
+
+    public void EndRead(int block)
+    {
+        Recycle(block, _reads[block].Missed);
+        _reads[block] = default;
+    }
+
+    /// <summary>Removes the changes or the mark of a block, and returns the changes.</summary>
+    private BlockChange? Take(int block)
+    {
+        BlockChange? change = this[block];
+        if (Resets(block) || change is { IsCrowded: true })
+            Interlocked.Decrement(ref _blocksNeedingHost);
+        if (change is not null)
+            Interlocked.Add(ref _updateBytes, -change.UpdateBytes);
         _changes[block] = null;
+        return change;
+    }
+
+    private void Recycle(int block, BlockChange? change)
+    {
+        if (change is null)
+            return;
+        change.Clear();
+        _spare[stripes.Of(block)].Changes.Push(change);
     }
 
     /// <summary>Returns the changes of a block, to append to; null if it waits for a reset.</summary>

@@ -67,11 +67,14 @@ internal sealed class Publisher(
     /// <summary>The bytes that all messages of the next packet may have.</summary>
     public double Budget => Math.Max(0, (Neighbors?.Budget(Interval) ?? 0) - _overhead);
 
+    /// <summary>The number of steps since the last round of visits, for which the <see cref="Budget"/> is.</summary>
+    public long StepsInRound => Math.Clamp(ledgers.Step - _stepOfLastRound, 1, 1000);
+
     /// <summary>Whether a packet stands for this worker's latest steps. Otherwise, it holds their updates back.</summary>
     private bool HasReceivers => Workers > 1 && !IsConnecting;
 
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
-    private TimeSpan Interval => policies.StepTime * Math.Clamp(ledgers.Step - _stepOfLastRound, 1, 1000);
+    private TimeSpan Interval => policies.StepTime * StepsInRound;
 
     public void ToAll(int block, ReadOnlySpan<byte> message)
     {

@@ -8,9 +8,9 @@ namespace Dpwa.Methods.OneWay;
 
 /// <summary>A one-way method's job on a device: it reads the samples, applies changes, reads the samples again, and reads blocks.</summary>
 /// <remarks>
-/// Two jobs take turns. While a block is being read, its changes stay pending, so that the visit knows exactly which changes its copy
-/// lacks. Each job has every other host buffer. Its first carries the additions to the device, and then the reads back. The others have the
-/// updates of single values. A worker that is slower than its peers gets more updates in each step, and asks the device for more buffers.
+/// A job is filled when the training thread queues it, so it has all changes that have arrived until the end of the step. Two jobs take
+/// turns, and each has every other host buffer. Its first carries the additions to the device, and then the reads back. The others have
+/// the updates of single values. A worker that is slower than its peers gets more updates in each step, and asks for more buffers.
 /// </remarks>
 internal sealed class VisitJob : IDeviceJob
 {
@@ -24,6 +24,7 @@ internal sealed class VisitJob : IDeviceJob
     private readonly WorkerPolicies _policies;
     private readonly IDeviceQueue _device;
     private readonly MethodRunner _runner;
+    private readonly PendingChanges _pending;
     private readonly WeightSampler _samples;
     private readonly Piece[] _blocks;
     private readonly SharedState _shared;
@@ -60,6 +61,7 @@ internal sealed class VisitJob : IDeviceJob
         _policies = policies;
         _device = device;
         _runner = runner;
+        _pending = runner.Pending;
         _shared = shared;
         _blockBuffer = index;
         _samples = samples;
@@ -71,28 +73,27 @@ internal sealed class VisitJob : IDeviceJob
     public static IDeviceJob[] CreatePair(
         WorkerContext context, WorkerPolicies policies, WeightSampler samples, IDeviceQueue device, MethodRunner runner)
     {
-        var shared = new SharedState(new bool[runner.Blocks.Length]);
+        var shared = new SharedState();
         return [.. Enumerable.Range(0, JobCount).Select(index => new VisitJob(context, policies, samples, device, runner, shared, index))];
     }
 
-    public void Prepare()
+    public ReadOnlySpan<DeviceTransfer> Begin()
     {
+        RequestBuffers();
         _transfers.Clear();
         _updates.Clear();
         _changed.Clear();
         _offsets.Clear();
         _transfers.AddRange(_samplesBefore);
         _blockBufferUsed = 0;
+
+        // The other job's visits pause meanwhile, so the training thread does not compete with them for each stripe.
+        using LockStripes.Scope all = _runner.LockStripes.EnterAll();
         HandOverChanges();
         _transfers.AddRange(_updates);
         _transfers.AddRange(_samplesAfter);
         _blockBufferUsed = 2 * _samples.Bytes;
         _runner.PlanRound(_round, MaxShare * _policies.StepTime, TryRead);
-    }
-
-    public ReadOnlySpan<DeviceTransfer> Begin()
-    {
-        RequestBuffers();
         return CollectionsMarshal.AsSpan(_transfers);
     }
 
@@ -106,15 +107,15 @@ internal sealed class VisitJob : IDeviceJob
         _runner.BeginRound(_round);
         _runner.LockStripes.ForEach(_round, at => _runner.VisitCopy(_round[at], BytesInBuffer(_round[at], _offsets[at])));
         _runner.EndRound(_round, _context.Now - began);
-        Drop(isLost: false);
     }
 
     public void Drop(bool isLost)
     {
-        foreach (int block in _round)
-            _shared.IsRead[block] = false;
-        if (isLost)
-            _changed.ForEach(_runner.Reset);
+        if (!isLost)
+            return;
+        using LockStripes.Scope all = _runner.LockStripes.EnterAll();
+        _round.ForEach(_pending.EndRead);
+        _changed.ForEach(_pending.Reset);
     }
 
     private Span<byte> BytesInBuffer(int block, int offset) => _device.Buffer(_blockBuffer).Slice(offset, _blocks[block].Length);
@@ -123,14 +124,15 @@ internal sealed class VisitJob : IDeviceJob
     private void HandOverChanges()
     {
         _nextUpdate = (_blockBuffer + JobCount, 0);
-        Func<int, BlockChange, bool> tryAdd = TryAdd;
         int? left = null;
         for (int count = 0; count < _blocks.Length; count++)
         {
             int block = (_shared.Next + count) % _blocks.Length;
-            if (_shared.IsRead[block] || !_runner.Affects(block))
+            if (_pending[block] is not { } change)
                 continue;
-            if (!_runner.TryHandOver(block, tryAdd))
+            if (TryAdd(block, change))
+                _pending.HandOver(block);
+            else
                 left ??= block;
         }
 
@@ -141,7 +143,7 @@ internal sealed class VisitJob : IDeviceJob
     private void RequestBuffers()
     {
         (long before, TimeSpan since) = _shared.Counted;
-        long updates = _runner.Updates;
+        long updates = _pending.Updates;
         TimeSpan now = _context.Now;
         _shared.Counted = (updates, now);
         double share = double.MinNumber(1, _policies.StepTime / (now - since));
@@ -155,10 +157,10 @@ internal sealed class VisitJob : IDeviceJob
     /// <summary>Adds the read of a block. Returns false if there is no room for it, or the other job reads it.</summary>
     private bool TryRead(int block)
     {
-        if (_shared.IsRead[block] || !HasRoomFor(_blocks[block]))
+        if (_pending.IsRead(block) || !HasRoomFor(_blocks[block]))
             return false;
         _offsets.Add(Append(TransferAction.Read, _blocks[block], continues: _offsets.Count > 0));
-        _shared.IsRead[block] = true;
+        _pending.BeginRead(block);
         return true;
     }
 
@@ -228,8 +230,7 @@ internal sealed class VisitJob : IDeviceJob
     }
 
     /// <summary>The state that the two jobs share.</summary>
-    /// <param name="IsRead">For each block, whether either job reads it.</param>
-    private sealed record SharedState(bool[] IsRead)
+    private sealed class SharedState
     {
         /// <summary>The first block whose changes the last job has left.</summary>
         public int Next { get; set; }

@@ -2,15 +2,15 @@ using Dpwa.Tensors;
 
 namespace Dpwa.Methods.OneWay;
 
-/// <summary>Decides which blocks are due, and how they share the links. One thread at a time plans and ends the rounds.</summary>
+/// <summary>Decides which blocks are due, and how they share the links.</summary>
 /// <remarks>
 /// A <i>round</i> is the list of blocks that a step visits. Each block is due once in the method's interval, unless that takes too much
 /// time. A block is <i>idle</i> if its last visit has found next to nothing to publish, and leaves its budget to the others.
+/// The training thread plans a round, while another thread may still carry out an earlier one.
 /// </remarks>
 /// <param name="blocks">The blocks.</param>
-/// <param name="interval">The number of steps in which each block should be visited.</param>
 /// <param name="first">The position to start at. Workers that start at different blocks rarely publish the same weights.</param>
-internal sealed class VisitSchedule(Piece[] blocks, int interval, int first)
+internal sealed class VisitSchedule(Piece[] blocks, int first)
 {
     /// <summary>A round of up to this many values is always allowed. It takes a few milliseconds.</summary>
     private const long MinValues = 1 << 20;
@@ -39,7 +39,8 @@ internal sealed class VisitSchedule(Piece[] blocks, int interval, int first)
     /// <summary>The number of values that are due. It is negative after a round has ended with a block that was not wholly due.</summary>
     private double _credit;
 
-    private double? _secondsPerValue;
+    /// <summary>The recent duration of a visit; NaN until one has been measured.</summary>
+    private double _secondsPerValue = double.NaN;
 
     // The budget of the current round in bytes per value: divided among all of its blocks, and only among those that are not idle.
     private double _equalShare;
@@ -48,18 +49,19 @@ internal sealed class VisitSchedule(Piece[] blocks, int interval, int first)
     /// <summary>The recent number of steps between two visits of a block.</summary>
     public double StepsPerVisit { get; private set; }
 
-    /// <summary>Whether the visits are much rarer than even the buffers of a device, a sixteenth of the model, explain.</summary>
-    public bool IsBehind => StepsPerVisit > interval + 16;
+    /// <summary>Returns true if the visits are much rarer than even the buffers of a device, a sixteenth of the model, explain.</summary>
+    public bool IsBehind(int interval) => StepsPerVisit > interval + 16;
 
     /// <summary>Counts a step that is not local. Any thread may call it.</summary>
     public void Step() => Interlocked.Increment(ref _steps);
 
     /// <summary>Fills an empty round with the blocks that are due.</summary>
     /// <param name="round">The round.</param>
+    /// <param name="interval">The number of steps in which each block should be visited.</param>
     /// <param name="hasRoom">false to wait for more room on the links, unless the whole model is due.</param>
     /// <param name="time">The time that the visits may take.</param>
     /// <param name="tryClaim">Returns false for a block that cannot be read now, which ends the round.</param>
-    public void Plan(List<int> round, bool hasRoom, TimeSpan time, Func<int, bool> tryClaim)
+    public void Plan(List<int> round, int interval, bool hasRoom, TimeSpan time, Func<int, bool> tryClaim)
     {
         int steps = Volatile.Read(ref _steps);
         _credit = Math.Min(_values, _credit + (double)(steps - _creditedSteps) * _values / interval);
@@ -115,7 +117,8 @@ internal sealed class VisitSchedule(Piece[] blocks, int interval, int first)
         if (values < MinValues / 2)
             return;
         double sample = duration.TotalSeconds / values;
-        if (_secondsPerValue is double known and > 0)
+        double known = _secondsPerValue;
+        if (known > 0)
             _secondsPerValue = known + 0.2 * (Math.Min(sample, 2 * known) - known);
         else
             _secondsPerValue = sample;
@@ -124,7 +127,7 @@ internal sealed class VisitSchedule(Piece[] blocks, int interval, int first)
     /// <summary>Returns the number of values that can be visited in a time; 0 until a round has been measured.</summary>
     private double AffordableValues(TimeSpan time) => _secondsPerValue switch
     {
-        null => 0,
+        double.NaN => 0,
 
         // In a simulation, visits take no time.
         0 => _values,

@@ -3,8 +3,10 @@ namespace Dpwa.Tensors.Staging;
 /// <summary>A method's transfers in one step on a device: changes of the live model, and reads of it. Jobs are reused.</summary>
 internal interface IDeviceJob
 {
-    /// <summary>Fills the job's host buffers.</summary>
-    void Prepare();
+    /// <summary>Does in the background what can be done before <see cref="Begin"/>.</summary>
+    void Prepare()
+    {
+    }
 
     /// <summary>Returns the transfers, when the training thread queues the job.</summary>
     ReadOnlySpan<DeviceTransfer> Begin();
@@ -12,7 +14,7 @@ internal interface IDeviceJob
     /// <summary>Processes the reads, which have arrived.</summary>
     void Complete();
 
-    /// <summary>Forgets a prepared job. If <paramref name="isLost"/> is true, the model must get its changes in another way.</summary>
+    /// <summary>Forgets a job that is ready, or a <i>lost</i> one: it has begun, but the device has not accepted it.</summary>
     void Drop(bool isLost);
 }
 
@@ -126,30 +128,15 @@ internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
         RunDeferred();
     }
 
-    /// <summary>After a pause, runs the jobs that are ready.</summary>
-    public void Flush()
-    {
-        if (_ready.Count == 0)
-            return;
-        while (_ready.Count > 0)
-        {
-            if (!TryQueue())
-                break;
-        }
-
-        Pause();
-        Discard(isLost: true);
-    }
-
-    /// <summary>After a pause, drops the jobs that are ready; see <see cref="IDeviceJob.Drop"/>.</summary>
-    public void Discard(bool isLost)
+    /// <summary>After a pause, drops the jobs that are ready.</summary>
+    public void Discard()
     {
         lock (_work)
         {
             HasSkippedStep = false;
             while (TakeReady() is { } job)
             {
-                job.Drop(isLost);
+                job.Drop(isLost: false);
                 _idle.Enqueue(job);
             }
         }

@@ -137,6 +137,30 @@ public class AsyncStagingTests
         Assert.InRange(cluster[1].Device[1].Average() - before, 0.01, 0.1);
     }
 
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1000)]
+    public void An_update_is_applied_at_the_first_end_of_a_step_after_its_arrival_even_if_its_block_is_being_read(double lagOfLastRead)
+    {
+        using DeviceCluster cluster = Start(workers: 2, options: GossipMethods.Options(GossipMethods.Sparse));
+        (QueuedWorker sender, QueuedWorker receiver) = (Devices(cluster)[0], Devices(cluster)[1]);
+        (sender.Noise, receiver.Noise) = (0, 0);
+        cluster.Train(10);
+        cluster.Cluster.Run(DeviceCluster.StepTime);
+        receiver.Lag = lagOfLastRead;
+        cluster.Train(1, only: [1]);
+        sender.Noise = 0.01f;
+        cluster.Train(5, only: [0]);
+        cluster.Cluster.Run(DeviceCluster.StepTime);
+        float[] before = [.. receiver.Device.SelectMany(tensor => tensor)];
+
+        cluster.Train(1, only: [1]);
+        receiver.Drain();
+
+        IEnumerable<bool> hasChanged = receiver.Device.SelectMany(tensor => tensor).Zip(before, (now, old) => now != old);
+        Assert.All(hasChanged.Chunk(WeightBlock.MaxLength), block => Assert.True(block.Count(one => one) > 100));
+    }
+
     [Fact]
     public void Asynchronous_staging_can_be_disabled()
     {
