@@ -163,6 +163,7 @@ def simulate(task: Task, recipe: Recipe, samples: Iterator[int]) -> tuple[nn.Mod
         outages=[(rank, 0, None) for rank in range(recipe.workers, world_size)],
         duration=duration,
         step_time=batches,
+        gpu=True,
         points=1,
         seed=recipe.seed,
         **link_settings(task, recipe),

@@ -141,6 +141,15 @@ class TestCurves:
 
 
 class TestMachines:
+    @pytest.mark.parametrize("method", ["sparse", "ad-psgd"])
+    def test_workers_on_gpus_take_another_path_to_about_the_same_loss(self, method):
+        on_cpus, on_gpus = (
+            dpwa.simulate(classifier, [method], duration=10, evaluate=loss_of, gpu=gpu)[method]
+            for gpu in (False, True)
+        )
+        assert on_gpus.merged.evaluation != on_cpus.merged.evaluation
+        assert on_gpus.merged.evaluation < on_gpus.evaluation[0] / 3
+
     def test_a_straggler_slows_only_an_all_reduce_down(self):
         curves = dpwa.simulate(
             quadratic, ["sparse", "all-reduce", "alone"], duration=20, speeds=[0.25], latency=0

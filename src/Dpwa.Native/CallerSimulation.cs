@@ -32,6 +32,7 @@ internal sealed unsafe class CallerSimulation(NativeSimulation* simulation)
                 Options = options with { LoggerFactory = CallerLog.Instance },
                 StepTime = TimeSpan.FromSeconds(simulation->StepTime),
                 Speeds = [.. new ReadOnlySpan<double>(simulation->Speeds, simulation->SpeedCount)],
+                Gpu = simulation->Gpu != 0,
                 Network = network,
                 Seed = simulation->Seed,
             },

@@ -42,6 +42,7 @@ internal unsafe struct NativeSimulation
     public int Workers;
     public int Points;
     public int Seed;
+    public int Gpu;
     public double Duration;
     public double StepTime;
     public double BytesPerSecond;

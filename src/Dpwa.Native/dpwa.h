@@ -372,6 +372,7 @@ typedef struct dpwa_simulation {
   int32_t workers;
   int32_t points;             /* the measurements after the one at the start */
   int32_t seed;
+  int32_t gpu;                /* 1 to exchange the weights in the background, with the delay of a GPU */
   double duration;
   double step_time;
   double bytes_per_second;    /* each worker's link in each direction; 0: unlimited */

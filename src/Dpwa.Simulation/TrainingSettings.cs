@@ -28,6 +28,12 @@ public sealed record TrainingSettings
     /// </summary>
     public IReadOnlyList<double> Speeds { get; init; } = [];
 
+    /// <summary>
+    /// Whether the workers exchange their weights as on a GPU. They are then copied and processed in the background, so updates leave
+    /// half a step later than on a CPU. The default is false.
+    /// </summary>
+    public bool Gpu { get; init; }
+
     /// <summary>The latency, bandwidth and failures of the network. The default is 1 ms per message and unlimited bandwidth.</summary>
     public VirtualNetworkSettings Network { get; init; } = new();
 

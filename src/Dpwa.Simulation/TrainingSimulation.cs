@@ -28,6 +28,9 @@ public sealed class TrainingSimulation
     // The key of the random stream for step durations; see NormalStream.
     private const long StepTimes = -5;
 
+    /// <summary>The steps from a read until its updates are sent. On a real GPU, the visits in the background may take this long.</summary>
+    private const double GpuDelay = 0.5;
+
     private static readonly TimeSpan NoLimit = Timeout.InfiniteTimeSpan;
 
     private readonly TrainingSettings _settings;
@@ -170,7 +173,7 @@ public sealed class TrainingSimulation
         if (_cluster is null)
             Models.Copy(TrainerOf(Running.First()).Parameters, trainer.Parameters);
         _trainers[worker] = trainer;
-        _cluster?.Restart(worker, new VirtualModel(trainer.Parameters));
+        _cluster?.Restart(worker, ModelOf(worker));
         _cluster?.Events.At(_cluster.Now, EventPhase.Send, () => _cluster.Events.Watch(TrainAsync(worker, isLate: true)));
     }
 
@@ -229,7 +232,7 @@ public sealed class TrainingSimulation
         return null;
     }
 
-    private static VirtualCluster CreateCluster(DpwaOptions options, TrainingSettings settings, IReadOnlyList<VirtualTrainer> trainers)
+    private VirtualCluster CreateCluster(DpwaOptions options, TrainingSettings settings, IReadOnlyList<VirtualTrainer> trainers)
     {
         if (options.Workers.Count == 0)
             options = options with { Workers = [.. trainers.Select((_, i) => new WorkerAddress($"w{i + 1}", "virtual", i + 1))] };
@@ -242,9 +245,16 @@ public sealed class TrainingSimulation
         // Simulated workers always have a network between them, so auto chooses as it does on several machines.
         options = options with { Seed = settings.Seed, Transport = TransportChoice.Tcp };
         options.Validate();
-        return new VirtualCluster(
-            options, i => new VirtualModel(trainers[i].Parameters), settings.Seed,
-            settings.Network with { FailureInterval = settings.StepTime });
+        return new VirtualCluster(options, ModelOf, settings.Seed, settings.Network with { FailureInterval = settings.StepTime });
+    }
+
+    private VirtualModel ModelOf(int worker)
+    {
+        IParameterSet parameters = TrainerOf(worker).Parameters;
+        if (!_settings.Gpu)
+            return new VirtualModel(parameters);
+        TimeSpan delay = GpuDelay * _settings.StepTime;
+        return new VirtualGpu(parameters, arrived => _cluster!.Host(worker)!.CreateTimer(_ => arrived(), state: null, delay, NoLimit));
     }
 
     private void Run(Func<bool> isDone, CancellationToken ct)

@@ -45,6 +45,7 @@ internal static class GossipTraining
             Options = options with { Timeout = options.Timeout + TimeSpan.FromSeconds(recipe.Workers * 65536 / bytesPerSecond) },
             Network = new() { BytesPerSecond = bytesPerSecond, Partitions = outage is null ? [] : [outage] },
             StepTime = StepTime,
+            Gpu = true,
             Speeds = recipe.Slowdown > 1 ? [1.0 / recipe.Slowdown] : [],
             Seed = recipe.Seed,
         };

@@ -148,6 +148,7 @@ def simulate(
     speeds: Sequence[float] = (),
     bandwidth: float | None = None,
     latency: float = 0.001,
+    gpu: bool = False,
     message_loss: float = 0,
     outages: Iterable[tuple[int, float, float | None]] = (),
     pauses: Iterable[tuple[int, float, float]] = (),
@@ -185,6 +186,8 @@ def simulate(
         bandwidth: The bandwidth of each worker's link in each direction, in Mbit/s. Default:
             unlimited.
         latency: The one-way latency in seconds.
+        gpu: Whether the workers exchange their weights as on a GPU, where updates leave half a step
+            later than on a CPU. This does not move your model.
         message_loss: The probability that a message is lost, after which its connection times out.
         outages: Tuples ``(rank, start, end)``, in seconds. The worker is killed at the start. At
             the end, a new process starts from the initial weights and catches up with its peers. A
@@ -230,6 +233,7 @@ def simulate(
         workers=workers,
         points=points,
         seed=seed,
+        gpu=gpu,
         duration=duration,
         step_time=step_time,
         latency=latency,

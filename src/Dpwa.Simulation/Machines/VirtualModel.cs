@@ -3,7 +3,7 @@ using System.Runtime.InteropServices;
 namespace Dpwa.Simulation.Machines;
 
 /// <summary>The live tensors of a virtual worker.</summary>
-internal sealed class VirtualModel : IParameterSet
+internal class VirtualModel : IParameterSet
 {
     private readonly IParameterSet? _live;
     private readonly byte[][] _tensors = [];

@@ -347,6 +347,7 @@ class Simulation(Structure):
         ("workers", c_int32),
         ("points", c_int32),
         ("seed", c_int32),
+        ("gpu", c_int32),
         ("duration", c_double),
         ("step_time", c_double),
         ("bytes_per_second", c_double),
