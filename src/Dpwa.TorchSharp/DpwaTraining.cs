@@ -471,7 +471,11 @@ public abstract partial class DpwaTraining : IDisposable
     private void Reseed()
     {
         using Tensor drawn = randint(int.MaxValue, [1], ScalarType.Int64);
-        random.manual_seed((drawn.item<long>() + 10_007L * Rank + 1_000_003 * (long)_metrics.Step) & uint.MaxValue);
+        long seed = (drawn.item<long>() + 10_007L * Rank + 1_000_003 * (long)_metrics.Step) & uint.MaxValue;
+        random.manual_seed(seed);
+
+        // Unlike PyTorch's, TorchSharp's manual_seed leaves out the GPUs.
+        cuda.manual_seed_all(seed);
     }
 
     /// <summary>Lets the engine end the step that is under way, if there is one, and takes its report for the next.</summary>
