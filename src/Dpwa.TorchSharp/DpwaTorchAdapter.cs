@@ -23,8 +23,7 @@ namespace Dpwa.TorchSharp;
 /// </para>
 /// <para>
 /// Parameters and running statistics are averaged in place, in their own element types (see
-/// <see cref="ModuleParameterSet"/>). Start all workers from the same weights, for example by using the same seed. Support
-/// for models on a GPU has not been tested on a real GPU.
+/// <see cref="ModuleParameterSet"/>). Start all workers from the same weights, for example by using the same seed.
 /// </para>
 /// <para>
 /// This class is not thread-safe.
@@ -152,6 +151,9 @@ public sealed class DpwaTorchAdapter : IDisposable
 
     internal TensorSelection Selection => _parameters.Selection;
 
+    /// <summary>Whether steps do not wait for the GPU. Values that Dpwa reads from it are then one step late.</summary>
+    internal bool StagesAsynchronously => _parameters.Queue.IsActive;
+
     /// <summary>The tensors of the moving averages.</summary>
     internal IEnumerable<(string Name, Tensor Tensor)> Averages =>
         _parameters.Tensors.Where(one => one.Kind == TensorKind.MovingAverage).Select(one => (one.Name, one.Tensor));
@@ -227,8 +229,9 @@ public sealed class DpwaTorchAdapter : IDisposable
     /// </param>
     public void UpdateSend(double loss)
     {
+        _parameters.Queue.ThrowIfFailed();
         Connection.UpdateSend(loss);
-        WarnOfChanges(_frozen.Step(), _buffers.Step());
+        WarnOfChanges(_frozen.Step(StagesAsynchronously), _buffers.Step(StagesAsynchronously));
         foreach (FollowedScheduler scheduler in Schedulers)
             scheduler.Follow(Worker);
         _comparison.BeforeStep();
@@ -299,8 +302,12 @@ public sealed class DpwaTorchAdapter : IDisposable
     /// <summary>Notifies the peers that this worker is leaving, and closes its connections. The model remains usable.</summary>
     public void Dispose()
     {
+        _parameters.Queue.Stop();
         Connection.Dispose();
         _parameters.Dispose();
+        _parameters.Queue.Dispose();
+        _frozen.Dispose();
+        _buffers.Dispose();
     }
 
     /// <summary>Ends a step like <see cref="UpdateWait"/> if one is under way, and returns the engine's report for the next.</summary>

@@ -1,4 +1,5 @@
 using Dpwa.Configuration.Launchers;
+using Dpwa.TorchSharp.Binding;
 using TorchSharp.Modules;
 
 namespace Dpwa.TorchSharp;
@@ -57,4 +58,6 @@ public sealed class DpwaTorchOptions
 
     /// <summary>The model's optimizer, for the constructors that have no optimizer parameter. The default is null.</summary>
     public OptimizerHelper? Optimizer { get; init; }
+
+    internal SimulatedGpu SimulatedGpu { get; init; }
 }

@@ -5,7 +5,6 @@ using Dpwa.Progress;
 using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Loading;
 using Dpwa.Training;
-using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 
@@ -57,6 +56,7 @@ public abstract partial class DpwaTraining : IDisposable
     private readonly AccumulationCheck _accumulationCheck;
     private readonly DoubleStepCheck _doubleStepCheck;
     private readonly ScalingMode _scalingMode;
+    private readonly LateRead _lateLoss = new();
     private DpwaRendezvous? _rendezvous;
     private StepReport _report;
     private MergeResult? _result;
@@ -216,10 +216,14 @@ public abstract partial class DpwaTraining : IDisposable
     }
 
     /// <inheritdoc cref="Step(double, long)"/>
+    /// <remarks>
+    /// Of several optimizers, it steps those that have not stepped yet. On a GPU, the loss is reported with the next step, so that this
+    /// one does not wait for it.
+    /// </remarks>
     public UpdateResult Step(Tensor loss, long tokens = 0)
     {
         ArgumentNullException.ThrowIfNull(loss);
-        return Step(loss.ToDouble(), tokens);
+        return Step(_lateLoss.Read(loss, Adapter.StagesAsynchronously), tokens);
     }
 
     /// <summary>Steps one of several optimizers. Call it in place of its <c>step()</c>.</summary>
@@ -322,6 +326,7 @@ public abstract partial class DpwaTraining : IDisposable
     {
         Data.Dispose();
         _step?.Dispose();
+        _lateLoss.Dispose();
         Adapter?.Dispose();
         _rendezvous?.ReportEnd(_cancellation);
         _rendezvous?.Dispose();
@@ -481,7 +486,8 @@ public abstract partial class DpwaTraining : IDisposable
     /// <summary>Lets the engine end the step that is under way, if there is one, and takes its report for the next.</summary>
     private void Advance(long tokens)
     {
-        _report = Adapter.Advance(new StepInput(_loss, _step.Kind, _scalingMode, _step.TakeSlope()) { Tokens = tokens });
+        Slope? slope = _step.TakeSlope(Adapter.StagesAsynchronously);
+        _report = Adapter.Advance(new StepInput(_loss, _step.Kind, _scalingMode, slope) { Tokens = tokens });
         RunMetrics now = Worker.View.Metrics;
         long steps = Worker.View.PlannedSteps;
         _metrics = steps > 0 ? now with { Step = Math.Min(now.Step, steps - 1) } : now;

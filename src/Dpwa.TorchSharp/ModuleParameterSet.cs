@@ -1,6 +1,8 @@
+using System.Runtime.InteropServices;
 using Dpwa.Configuration;
 using Dpwa.Monitoring;
 using Dpwa.Tensors.Selection;
+using Dpwa.Tensors.Staging;
 using Dpwa.TorchSharp.Binding;
 using Microsoft.Extensions.Logging;
 using TorchSharp.Modules;
@@ -15,8 +17,9 @@ namespace Dpwa.TorchSharp;
 /// <remarks>
 /// <para>
 /// Contiguous CPU tensors are averaged in place. Other tensors, such as those on a GPU, are <i>staged</i>: the required
-/// ranges are copied through a host buffer, which is allocated on first use. Gradients and random number generators are not
-/// modified, and no tensor of the module is created or replaced.
+/// ranges are copied through host buffers, which are allocated on first use. If all tensors are on one CUDA device, a step
+/// does not wait for these copies. Gradients and random number generators are not modified, and no tensor of the module is
+/// created or replaced.
 /// </para>
 /// <para>
 /// If the module replaces a tensor during training, the new tensor is found by its name. A warning lists tensors that
@@ -27,9 +30,9 @@ namespace Dpwa.TorchSharp;
 /// forward pass. Between the forward and backward passes, it would make the gradients wrong.
 /// </para>
 /// </remarks>
-public sealed class ModuleParameterSet : IParameterSet, IDisposable
+public sealed class ModuleParameterSet : IParameterSet, IDeviceQueue, IDisposable
 {
-    /// <summary>The number of loads after which the module is searched for replaced tensors.</summary>
+    /// <summary>The number of loads or queued steps after which the module is searched for replaced tensors.</summary>
     private const int LoadsUntilSearch = 20;
 
     private readonly nn.Module _net;
@@ -65,7 +68,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         options ??= new();
         _net = net;
         _averages = averages ?? [];
-        Staging = new(stageAll);
+        Staging = new(stageAll || options.SimulatedGpu != SimulatedGpu.None);
         _includesFrozen = options.FrozenParameters == FrozenParameters.Include;
         foreach (MovingAverage average in _averages)
         {
@@ -85,11 +88,20 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         Dictionary<string, Tensor> byName = ByName(listed);
         _initialNames = [.. byName.Keys];
         _tensors = [.. Selection.Tensors.Select(info => new ExchangedTensor(byName[info.Name], info, byName[info.Name].dtype))];
+        Queue = new(Selection, _tensors, options.SimulatedGpu);
         Bind();
     }
 
     /// <inheritdoc/>
     public ParameterLayout Layout => Selection.Layout;
+
+    int IDeviceQueue.Buffers => Queue.Buffers;
+
+    int IDeviceQueue.BufferBytes => Queue.BufferBytes;
+
+    bool IDeviceQueue.CanQueue => Queue.CanQueue;
+
+    Action<long>? IDeviceQueue.Arrived { get => Queue.Arrived; set => Queue.Arrived = value; }
 
     internal TensorSelection Selection { get; }
 
@@ -103,6 +115,8 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     internal IEnumerable<(string Name, Tensor Tensor, TensorKind Kind)> Tensors => ModuleTensors.Of(_net, _averages);
 
     internal Staging Staging { get; }
+
+    internal DeviceQueue Queue { get; }
 
     /// <summary>Writes warnings. The default is the standard error stream.</summary>
     internal ILogger Log { get; set; } = StandardError.Instance;
@@ -118,7 +132,11 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     }
 
     /// <summary>Waits until the GPUs that hold tensors of the module have finished their work.</summary>
-    public void Synchronize() => Staging.AwaitKernels();
+    public void Synchronize()
+    {
+        Staging.Synchronize();
+        Queue.Reset(Log);
+    }
 
     /// <summary>
     /// Prepares ranges of the tensors for access, and copies them to the host if they are staged. Tensors that the module
@@ -131,17 +149,26 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
         if (!_hasWarnedOfSelection)
             WarnOfSelection();
         _hasWarnedOfSelection = true;
-        bool isBound = TryRefresh(ranges);
-        bool isSearchDue = _loads % LoadsUntilSearch == 0;
-        if (isBound)
-            _loads++;
-        if (!isBound || isSearchDue)
-        {
-            FollowModel(isBound);
+        if (TryFollowModel(isBound: TryRefresh(ranges)))
             TryRefresh(ranges);
-        }
 
+        long stagedBytes = 0;
+        foreach (TensorRange range in ranges)
+            stagedBytes += _bound[Selection.Segment(range.Tensor).Tensor].IsStaged ? range.Length : 0;
+        Staging.BeginLoad(stagedBytes);
         Copy(ranges, toHost: true);
+    }
+
+    Span<byte> IDeviceQueue.Buffer(int index) => Queue.Buffer(index);
+
+    void IDeviceQueue.WantBuffers(int count) => Queue.WantedBuffers = count;
+
+    bool IDeviceQueue.TryQueue(ReadOnlySpan<DeviceTransfer> transfers, long ticket)
+    {
+        ObjectDisposedException.ThrowIf(_disposed, this);
+        TryFollowModel(isBound: Queue.FitsModel);
+        Staging.Free();
+        return Queue.TryQueue(transfers, ticket, Log);
     }
 
     /// <summary>Makes the next load search the module for replaced tensors.</summary>
@@ -161,8 +188,22 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
     /// <summary>Frees the host memory of staged tensors. The module keeps its parameters.</summary>
     public void Dispose()
     {
+        if (_disposed)
+            return;
         _disposed = true;
+
+        // The connection may still be open, so the queue's buffers are left to the adapter or to the garbage collector.
+        Queue.Stop();
+        Staging.Free();
         Array.ForEach(_bound, tensor => tensor.Dispose());
+        try
+        {
+            Staging.Synchronize();
+        }
+        catch (ExternalException)
+        {
+            // A GPU that has failed copies nothing more, and the program has its own exception to report.
+        }
     }
 
     /// <summary>Describes a tensor that an optimizer trains outside the model. The selector needs only its size.</summary>
@@ -199,12 +240,23 @@ public sealed class ModuleParameterSet : IParameterSet, IDisposable
             (int tensor, long offset, _) = Selection.Segment(range.Tensor);
             _bound[tensor].Copy(offset + range.Start, range.Length, toHost);
         }
+    }
 
-        Staging.Synchronize();
+    /// <summary>Searches the module for replaced tensors if one is missing, or a search is due. Returns false otherwise.</summary>
+    private bool TryFollowModel(bool isBound)
+    {
+        bool isSearchDue = _loads % LoadsUntilSearch == 0;
+        if (isBound)
+            _loads++;
+        if (isBound && !isSearchDue)
+            return false;
+        FollowModel(isBound);
+        return true;
     }
 
     private void Bind()
     {
+        Staging.Clear();
         Array.ForEach(_bound, tensor => tensor.Dispose());
         _bound = [.. _tensors.Select(tensor => new BoundTensor(tensor, Staging))];
         if (!Array.TrueForAll(_bound, tensor => tensor.TryRefresh()))

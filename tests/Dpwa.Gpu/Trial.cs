@@ -1,6 +1,6 @@
 using System.Diagnostics;
 using Dpwa.TorchSharp;
-using TorchSharp;
+using Dpwa.TorchSharp.Binding;
 using static TorchSharp.torch;
 
 namespace Dpwa.Gpu;
@@ -16,7 +16,7 @@ internal static class Trial
 
     public static Device Device { get; } = InitializeDevice(IsOnGpu ? CUDA : CPU);
 
-    public static DpwaTrainingOptions Options => new();
+    public static DpwaTrainingOptions Options => new() { Tensors = new() { SimulatedGpu = IsOnGpu ? default : SimulatedGpu.InRealTime } };
 
     public static WorkerDecisions DecisionsOf(DpwaTraining training) => training.Adapter.Connection.Worker.View.Status.Decisions;
 

@@ -1,4 +1,5 @@
 using Dpwa.Simulation.Machines;
+using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Tests.Support;
 using TorchSharp;
 using TorchSharp.Modules;
@@ -13,13 +14,14 @@ public sealed class SparseGossipTests
 
     /// <summary>Each worker trains only one of two outputs, so it can learn the other one only from its peer's messages.</summary>
     [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public void Two_workers_learn_from_each_other_and_end_with_one_model(bool stageAll)
+    [InlineData("in place")]
+    [InlineData("staged")]
+    [InlineData("queued")]
+    public void Two_workers_learn_from_each_other_and_end_with_one_model(string staging)
     {
         using DisposeScope scope = NewDisposeScope();
         var cluster = new VirtualCluster(new() { Method = "sparse", Workers = [new("w1", "w1", 1), new("w2", "w2", 1)] }, seed: 1);
-        using Worker first = new(cluster, 0, stageAll), second = new(cluster, 1, stageAll);
+        using Worker first = new(cluster, 0, staging), second = new(cluster, 1, staging);
         Worker[] workers = [first, second];
         double[] initial = first.Errors();
 
@@ -30,6 +32,7 @@ public sealed class SparseGossipTests
         }
 
         Assert.All(workers, AssertHasLearned);
+        Assert.Equal(staging == "queued", first.Arrivals > 390);
         Assert.All(first.Tensors().Zip(second.Tensors()), pair => Assert.NotEqual(pair.First, pair.Second));
 
         MergeResult? theirs = null;
@@ -53,7 +56,7 @@ public sealed class SparseGossipTests
         private readonly SGD _optimizer;
         private readonly ModuleParameterSet _parameters;
 
-        public Worker(VirtualCluster cluster, int index, bool stageAll)
+        public Worker(VirtualCluster cluster, int index, string staging)
         {
             (_index, _random, _net) = (index, new((ulong)index + 1), nn.Sequential(_body, _head));
             using (no_grad())
@@ -64,11 +67,14 @@ public sealed class SparseGossipTests
             }
 
             _optimizer = optim.SGD(_net.parameters(), learningRate: 0.02);
-            _parameters = new(_net, options: null, stageAll);
+            var options = new DpwaTorchOptions { SimulatedGpu = staging == "queued" ? SimulatedGpu.InVirtualTime : SimulatedGpu.None };
+            _parameters = new(_net, options, stageAll: staging == "staged");
             Connection = cluster.Connect(index, _parameters);
         }
 
         public DpwaConnection Connection { get; }
+
+        public int Arrivals { get; private set; }
 
         public void Step()
         {
@@ -79,6 +85,7 @@ public sealed class SparseGossipTests
             loss.backward();
             _optimizer.step();
             Connection.UpdateWait(loss.item<float>());
+            Arrivals += _parameters.Queue.TryReport() ? 1 : 0;
         }
 
         /// <summary>Returns the mean squared error of each output, with the running statistics.</summary>

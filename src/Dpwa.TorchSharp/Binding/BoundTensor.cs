@@ -13,17 +13,28 @@ namespace Dpwa.TorchSharp.Binding;
 /// </remarks>
 internal sealed class BoundTensor(ExchangedTensor tensor, Staging staging) : IDisposable
 {
-    private Tensor? _copy;
+    private readonly long? _stagedAt = staging.Add(tensor);
+    private nint _ownAddress;
 
-    public bool IsStaged { get; } = staging.IsNeededFor(tensor);
+    public bool IsStaged => _stagedAt is not null;
 
     /// <summary>
     /// A view of the elements outside of autograd. It keeps them after the module has disposed its tensor.
     /// </summary>
     public Tensor Elements { get; private set; } = Detach(tensor.Tensor);
 
-    /// <summary>The row-major elements in host memory after <see cref="TryRefresh"/>; 0 for a staged tensor until its first copy.</summary>
-    public nint Address { get; private set; }
+    /// <summary>The row-major elements in host memory, after <see cref="TryRefresh"/> and, if it is staged, a load.</summary>
+    public nint Address
+    {
+        get
+        {
+            if (_stagedAt is not { } offset)
+                return _ownAddress;
+            if (staging.Address == 0)
+                throw new InvalidOperationException($"Tensor '{tensor.Info.Name}' must be loaded first.");
+            return staging.Address + (nint)offset;
+        }
+    }
 
     /// <summary>
     /// Finds the current memory of the tensor. Returns false if the module replaced it, and it must be bound again. Unless the tensor is
@@ -42,41 +53,26 @@ internal sealed class BoundTensor(ExchangedTensor tensor, Staging staging) : IDi
 
         if (!HostMemory.TryAddressOf(live, tensor.Info.ByteLength, out nint address))
             return false;
-        if (address != Address)
+        if (address != _ownAddress)
         {
             Renew();
-            Address = address;
+            _ownAddress = address;
         }
 
         return true;
     }
 
-    /// <summary>Starts to copy a range of bytes to host memory or back, if the tensor is staged.</summary>
+    /// <summary>Copies a range of bytes to host memory or back, if the tensor is staged.</summary>
     public void Copy(long start, long length, bool toHost)
     {
         if (!IsStaged)
             return;
-        if (_copy is null)
-        {
-            if (!toHost)
-                throw new InvalidOperationException($"Tensor '{tensor.Info.Name}' must be loaded before it is stored.");
-            _copy = staging.Allocate(Elements, tensor.Type);
-            Address = HostMemory.AddressOf(_copy);
-        }
-
-        long size = _copy.ElementSize;
-        staging.Copy(Elements, _copy, start / size, (start + length) / size, toHost);
+        using Tensor host = HostMemory.View(Address + (nint)start, length, tensor.Type);
+        staging.Copy(Elements, start / host.ElementSize, host, toHost);
     }
 
-    /// <summary>Releases the binding's own memory, but not the module's tensor.</summary>
-    public void Dispose()
-    {
-        Elements.Dispose();
-        if (_copy is not null)
-            staging.Free(_copy);
-        _copy = null;
-        Address = 0;
-    }
+    /// <summary>Releases the binding's view, but not the module's tensor.</summary>
+    public void Dispose() => Elements.Dispose();
 
     /// <summary>Follows set_(), which gives the tensor other memory.</summary>
     private void Renew()

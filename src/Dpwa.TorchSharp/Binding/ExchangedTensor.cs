@@ -10,4 +10,9 @@ namespace Dpwa.TorchSharp.Binding;
 internal sealed record ExchangedTensor(Tensor Tensor, TensorInfo Info, ScalarType Type)
 {
     public bool CanBeAveragedInPlace => Tensor.device_type == DeviceType.CPU && Tensor.is_contiguous() && Tensor.dtype == Type;
+
+    /// <summary>Returns true if the tensor is on a device, and has the size and type that peers know; otherwise, false.</summary>
+    public bool IsUnchangedOn(Device device) =>
+        !Tensor.IsInvalid && Tensor.device_type == device.type && Tensor.device_index == device.index
+        && Tensor.dtype == Type && Tensor.NumberOfElements * Type.ElementSize() == Info.ByteLength;
 }

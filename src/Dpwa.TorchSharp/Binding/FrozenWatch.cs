@@ -8,7 +8,7 @@ namespace Dpwa.TorchSharp.Binding;
 /// </summary>
 /// <param name="tensors">Returns the model's present tensors of that kind.</param>
 /// <param name="names">The names of those to watch.</param>
-internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>> tensors, IEnumerable<string> names)
+internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>> tensors, IEnumerable<string> names) : IDisposable
 {
     private const int Samples = 64;
 
@@ -17,49 +17,98 @@ internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>
 
     private readonly HashSet<string> _names = [.. names];
     private readonly Dictionary<string, Reading> _samples = new(StringComparer.Ordinal);
+    private readonly LateRead _read = new();
+
+    /// <summary>The tensors whose samples were read last.</summary>
+    private readonly List<(string Name, ScalarType Type)> _sampled = [];
     private long _steps;
 
     /// <summary>Counts a step. Returns the result of <see cref="Changed"/> if a check is due.</summary>
-    public IReadOnlyList<string> Step()
+    /// <param name="isLate">true to return it in the next step instead, which does not wait for the device.</param>
+    public IReadOnlyList<string> Step(bool isLate)
     {
         _steps++;
+        IReadOnlyList<string> changed = Compare();
         bool isDue = long.IsPow2(_steps) || _samples.Count == 0;
-        return isDue ? Changed() : [];
+        if (changed.Count > 0 || !isDue)
+            return changed;
+        StartRead(isLate);
+        return isLate ? [] : Compare();
     }
 
     /// <summary>Returns the names of those that have changed since the last check. The first finding ends the checks.</summary>
     public IReadOnlyList<string> Changed()
     {
+        if (Compare() is [_, ..] changed)
+            return changed;
+        StartRead(isLate: false);
+        return Compare();
+    }
+
+    /// <summary>Resets the baseline after weights have been loaded.</summary>
+    public void Forget()
+    {
+        _read.Take();
+        _samples.Clear();
+    }
+
+    public void Dispose() => _read.Dispose();
+
+    /// <summary>Returns some elements of a tensor, or null if it has none that can be read.</summary>
+    public static double[]? Sample(Tensor tensor)
+    {
+        using DisposeScope scope = NewDisposeScope();
+        return SampleOnDevice(tensor)?.cpu().to(ScalarType.Float64).data<double>().ToArray();
+    }
+
+    private static Tensor? SampleOnDevice(Tensor tensor)
+    {
+        if (tensor.is_sparse || tensor.device_type == DeviceType.META || tensor.is_complex() || tensor.NumberOfElements == 0)
+            return null;
+        Tensor indices = (arange(Samples, ScalarType.Int64, tensor.device) * Spread).remainder(tensor.NumberOfElements);
+        return tensor.detach().reshape(-1).index_select(0, indices);
+    }
+
+    private void StartRead(bool isLate)
+    {
         if (_names.Count == 0)
-            return [];
-        var changed = new List<string>();
+            return;
+        using DisposeScope scope = NewDisposeScope();
+        List<Tensor> samples = [];
+        Device? device = isLate ? null : CPU;
+        _sampled.Clear();
         foreach ((string name, Tensor tensor) in tensors())
         {
-            if (!_names.Contains(name) || tensor.requires_grad || Sample(tensor) is not { } values)
+            if (!_names.Contains(name) || tensor.requires_grad || SampleOnDevice(tensor) is not { } sample)
                 continue;
+            device ??= sample.device;
+            samples.Add(sample.to(device).to(ScalarType.Float64));
+            _sampled.Add((name, tensor.dtype));
+        }
 
-            var reading = new Reading(tensor.dtype, values);
+        if (samples.Count > 0)
+            _read.Start(cat(samples));
+        else if (_samples.Count == 0)
+            _names.Clear();
+    }
+
+    /// <summary>Compares the samples that are on their way, if there are any, with the last ones.</summary>
+    private IReadOnlyList<string> Compare()
+    {
+        if (_read.Take() is not { } all)
+            return [];
+        var changed = new List<string>();
+        foreach (((string name, ScalarType type), double[] values) in _sampled.Zip(all.Chunk(Samples)))
+        {
+            var reading = new Reading(type, values);
             if (_samples.TryGetValue(name, out Reading old) && reading.HasChangedSince(old))
                 changed.Add(name);
             _samples[name] = reading;
         }
 
-        if (changed.Count > 0 || _samples.Count == 0)
+        if (changed.Count > 0)
             _names.Clear();
         return changed;
-    }
-
-    /// <summary>Resets the baseline after weights have been loaded.</summary>
-    public void Forget() => _samples.Clear();
-
-    /// <summary>Returns some elements of a tensor, or null if it has none that can be read.</summary>
-    public static double[]? Sample(Tensor tensor)
-    {
-        if (tensor.is_sparse || tensor.device_type == DeviceType.META || tensor.is_complex() || tensor.NumberOfElements == 0)
-            return null;
-        using DisposeScope scope = NewDisposeScope();
-        Tensor indices = (arange(Samples, ScalarType.Int64, tensor.device) * Spread).remainder(tensor.NumberOfElements);
-        return [.. tensor.detach().reshape(-1).index_select(0, indices).cpu().to(ScalarType.Float64).data<double>()];
     }
 
     private readonly record struct Reading(ScalarType Type, double[] Values)

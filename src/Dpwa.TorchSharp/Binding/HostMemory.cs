@@ -5,9 +5,28 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Binding;
 
-/// <summary>Finds the address of a tensor's elements in host memory.</summary>
-internal static class HostMemory
+/// <summary>Allocates host memory, and converts between its addresses and tensors.</summary>
+internal static partial class HostMemory
 {
+    /// <summary>Returns an uninitialized vector outside of any dispose scope. A GPU copies pinned memory asynchronously.</summary>
+    public static Tensor Allocate(long count, ScalarType type, bool isPinned = false)
+    {
+        using DisposeScope scope = NewDisposeScope();
+        Tensor vector = empty([count], type, CPU);
+        return (isPinned ? vector.pin_memory() : vector).DetachFromDisposeScope();
+    }
+
+    /// <summary>Returns a vector that uses existing memory, and does not keep it alive.</summary>
+    /// <remarks>Trick: TorchSharp cannot view bytes as another type, so this calls the native function behind its factories.</remarks>
+    public static unsafe Tensor View(nint address, long bytes, ScalarType type)
+    {
+        long count = bytes / type.ElementSize();
+        nint handle = NewTensor(address, deleter: 0, &count, dimensions: 1, (sbyte)type, (sbyte)type, (int)DeviceType.CPU, -1, 0);
+        if (handle == 0)
+            CheckForErrors();
+        return Tensor.UnsafeCreateTensor(handle);
+    }
+
     /// <summary>Returns the address of the first element of a tensor in host memory, contiguous or not.</summary>
     public static unsafe nint AddressOf(Tensor tensor)
     {
@@ -48,4 +67,9 @@ internal static class HostMemory
             return false;
         }
     }
+
+    [LibraryImport("LibTorchSharp", EntryPoint = "THSTensor_new")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.AssemblyDirectory | DllImportSearchPath.SafeDirectories)]
+    private static unsafe partial nint NewTensor(
+        nint data, nint deleter, long* shape, int dimensions, sbyte dataType, sbyte type, int deviceType, int device, byte requiresGrad);
 }

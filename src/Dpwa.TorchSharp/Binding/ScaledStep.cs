@@ -27,7 +27,7 @@ internal sealed class ScaledStep(OptimizerHelper[] optimizers, bool isScaled, bo
     public void End() => _stepped.Clear();
 
     /// <summary>Returns what has been measured since the last call, for the engine's next scale.</summary>
-    public Slope? TakeSlope() => _probe?.Take();
+    public Slope? TakeSlope(bool isLate = false) => _probe?.Take(isLate);
 
     public void Dispose() => _probe?.Dispose();
 

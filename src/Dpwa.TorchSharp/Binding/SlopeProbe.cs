@@ -1,5 +1,4 @@
 using Dpwa.Training;
-using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
 
@@ -16,6 +15,7 @@ internal sealed class SlopeProbe(OptimizerHelper optimizer) : IDisposable
 
     /// <summary>A sample of the weights before each of the last steps, from the oldest to the latest.</summary>
     private readonly List<Tensor> _weights = [];
+    private readonly LateRead _read = new();
     private double[] _rates = [];
     private Tensor? _slope;
 
@@ -56,11 +56,12 @@ internal sealed class SlopeProbe(OptimizerHelper optimizer) : IDisposable
         _weights.Clear();
     }
 
-    /// <summary>Returns the measurement of this step. Call it after the exchange, which has waited for the device anyway.</summary>
-    public Slope Take()
+    /// <summary>Returns the measurement of this step.</summary>
+    /// <param name="isLate">true to return the value of the last step instead, which does not wait for the device.</param>
+    public Slope Take(bool isLate = false)
     {
         using Tensor? value = _slope;
-        var slope = new Slope(value?.ToDouble() ?? double.NaN, HasScheduleRisen);
+        var slope = new Slope(_read.Read(value, isLate), HasScheduleRisen);
         _slope = null;
         HasScheduleRisen = false;
         return slope;
@@ -69,6 +70,7 @@ internal sealed class SlopeProbe(OptimizerHelper optimizer) : IDisposable
     public void Dispose()
     {
         Forget();
+        _read.Dispose();
         _slope?.Dispose();
         _slope = null;
     }
@@ -80,7 +82,9 @@ internal sealed class SlopeProbe(OptimizerHelper optimizer) : IDisposable
         long stride = (parameters.Sum(parameter => parameter.NumberOfElements) / SampleSize) | 1;
         List<Tensor> weights = [];
         List<Tensor> gradients = [];
-        foreach (Parameter parameter in parameters)
+
+        // Each tensor costs several native calls, which a single value of a small one is not worth.
+        foreach (Parameter parameter in parameters.Where(one => one.NumberOfElements >= stride))
         {
             Tensor sample = Strided(parameter, stride);
             weights.Add(sample);

@@ -3,97 +3,99 @@ using static TorchSharp.torch;
 
 namespace Dpwa.TorchSharp.Binding;
 
-/// <summary>Allocates host memory for the staged tensors of a model, and copies between the two. Copies of a GPU run in parallel.</summary>
+/// <summary>Copies ranges of the staged tensors of a model to host memory and back, and waits for each copy.</summary>
 /// <remarks>
-/// The engine can average only row-major elements in host memory. Any other tensor is <i>staged</i>: it gets a host copy,
-/// which is filled before the engine reads it and written back afterwards. <see cref="BoundTensor"/> starts the copies, and
-/// <see cref="ModuleParameterSet"/> then waits for all of them at once. Only the training thread uses this class.
+/// The engine can average only row-major elements in host memory. Any other tensor is <i>staged</i>: it has a place in one block of host
+/// memory, which is filled before the engine reads it and written back afterwards. Only pages that are touched take physical memory, so
+/// the block is replaced before partial loads add up to a copy of the model. Only the training thread uses this class.
 /// </remarks>
 /// <param name="stagesAll">Also copies tensors that could be averaged in place, as if they were on a device. For tests.</param>
 internal sealed class Staging(bool stagesAll)
 {
-    private readonly HashSet<int> _busyGpus = [];
-    private readonly HashSet<int> _usedGpus = [];
+    /// <summary>Up to this much memory is kept between loads, because fresh pages cost a page fault each.</summary>
+    public const long KeptBytes = 64 << 20;
+
+    private readonly HashSet<int> _gpus = [];
+    private Tensor? _block;
+    private long _blockBytes;
 
     /// <summary>The number of bytes that have been copied, in both directions.</summary>
     public long CopiedBytes { get; private set; }
 
-    /// <summary>The host memory that is allocated now, in bytes.</summary>
+    /// <summary>An upper bound of the bytes that loads have filled in the current block.</summary>
     public long MemoryBytes { get; private set; }
 
-    public bool IsNeededFor(ExchangedTensor tensor) => stagesAll || !tensor.CanBeAveragedInPlace;
+    /// <summary>The address of the block; 0 until a range is loaded.</summary>
+    public nint Address { get; private set; }
 
-    /// <summary>Allocates row-major host memory for a tensor. Pass it to <see cref="Free"/> in the end.</summary>
-    public Tensor Allocate(Tensor live, ScalarType type)
+    /// <summary>Returns a tensor's offset in the block, or null if it need not be staged.</summary>
+    public long? Add(ExchangedTensor tensor)
     {
-        using DisposeScope scope = NewDisposeScope();
-        Tensor host = empty(live.shape, type, CPU);
-
-        // Only with page-locked memory do copies run at full speed and in parallel.
-        if (live.device_type == DeviceType.CUDA)
-            host = host.pin_memory();
-        MemoryBytes += BytesOf(host);
-        return host.DetachFromDisposeScope();
+        if (!stagesAll && tensor.CanBeAveragedInPlace)
+            return null;
+        if (tensor.Tensor.device_type == DeviceType.CUDA)
+            _gpus.Add(tensor.Tensor.device_index);
+        long offset = _blockBytes;
+        _blockBytes += ParameterLayout.Aligned(tensor.Info.ByteLength);
+        return offset;
     }
 
-    public void Free(Tensor host)
+    /// <summary>Forgets all tensors.</summary>
+    public void Clear()
     {
-        MemoryBytes -= BytesOf(host);
-        host.Dispose();
+        Free();
+        _blockBytes = 0;
     }
 
-    /// <summary>Starts to copy the elements from <paramref name="start"/> to <paramref name="end"/>, in row-major order.</summary>
-    public void Copy(Tensor live, Tensor host, long start, long end, bool toHost)
+    /// <summary>Provides the block for a load of a number of staged bytes. Earlier loads are no longer valid.</summary>
+    public void BeginLoad(long bytes)
+    {
+        if (bytes == 0)
+            return;
+        long filled = Math.Min(MemoryBytes + bytes, _blockBytes);
+
+        // A load of most of the model would touch the pages again anyway.
+        if (filled > Math.Max(KeptBytes, 2 * bytes))
+            Free();
+        if (_block is null)
+        {
+            _block = HostMemory.Allocate(_blockBytes, ScalarType.Byte);
+            Address = HostMemory.AddressOf(_block);
+        }
+
+        MemoryBytes = Math.Min(MemoryBytes + bytes, _blockBytes);
+    }
+
+    public void Free()
+    {
+        _block?.Dispose();
+        _block = null;
+        Address = 0;
+        MemoryBytes = 0;
+    }
+
+    /// <summary>Copies between a vector in the block and the elements of a tensor from <paramref name="start"/> on.</summary>
+    public void Copy(Tensor tensor, long start, Tensor vector, bool toHost)
     {
         using DisposeScope scope = NewDisposeScope();
-        if (end - start == live.NumberOfElements)
+        CopiedBytes += vector.NumberOfElements * vector.ElementSize;
+        foreach ((Tensor live, Tensor host) in RowMajor.Pairs(tensor, start, vector))
         {
-            CopyBlock(live, host, toHost);
-            return;
-        }
-
-        if (live.is_contiguous())
-        {
-            CopyBlock(live.view(-1).narrow(0, start, end - start), host.view(-1).narrow(0, start, end - start), toHost);
-            return;
-        }
-
-        // There is no flat view, so the range is the end of a row, whole rows, and the beginning of a row.
-        long width = live.NumberOfElements / live.size(0);
-        while (start < end)
-        {
-            (long row, long offset) = Math.DivRem(start, width);
-            long rows = (end - start) / width;
-            if (offset == 0 && rows > 0)
-            {
-                CopyBlock(live.narrow(0, row, rows), host.narrow(0, row, rows), toHost);
-                start += rows * width;
-            }
+            if (toHost)
+                host.copy_(live);
+            else if (host.dtype == live.dtype || host.ElementSize > live.ElementSize)
+                live.copy_(host);
             else
-            {
-                long count = Math.Min(width - offset, end - start);
-                Copy(live.select(0, row), host.select(0, row), offset, offset + count, toHost);
-                start += count;
-            }
+                live.copy_(WithLostDigits(host, live));
         }
     }
 
-    /// <summary>Waits for all copies that have been started.</summary>
+    /// <summary>Waits for all GPUs that have held tensors of the model.</summary>
     public void Synchronize()
     {
-        foreach (int gpu in _busyGpus)
-            cuda.synchronize(new Device(DeviceType.CUDA, gpu));
-        _busyGpus.Clear();
-    }
-
-    /// <summary>Waits for the kernels of all GPUs that copies have used.</summary>
-    public void AwaitKernels()
-    {
-        foreach (int gpu in _usedGpus)
+        foreach (int gpu in _gpus)
             cuda.synchronize(new Device(DeviceType.CUDA, gpu));
     }
-
-    private static long BytesOf(Tensor tensor) => tensor.NumberOfElements * tensor.ElementSize;
 
     /// <summary>
     /// Restores the low-order bits that rounding to the exchanged type removed. Otherwise, a model that was converted to a
@@ -117,25 +119,5 @@ internal sealed class Staging(bool stagesAll)
         Tensor keepsLostBits = lost.abs().le(next.abs() * precision);
         Tensor restored = where(keepsLostBits, next + lost, next);
         return where(isUnchanged, live, restored);
-    }
-
-    /// <summary>Leaves its temporary tensors to the caller's dispose scope.</summary>
-    private void CopyBlock(Tensor live, Tensor host, bool toHost)
-    {
-        bool isOnGpu = live.device_type == DeviceType.CUDA;
-        if (isOnGpu)
-        {
-            int gpu = live.device_index;
-            _busyGpus.Add(gpu);
-            _usedGpus.Add(gpu);
-        }
-
-        CopiedBytes += BytesOf(host);
-        if (toHost)
-            host.copy_(live, isOnGpu);
-        else if (host.dtype == live.dtype || host.ElementSize > live.ElementSize)
-            live.copy_(host, isOnGpu);
-        else
-            live.copy_(WithLostDigits(host, live), isOnGpu);
     }
 }

@@ -780,6 +780,9 @@ internal static partial class LogMessages
             + "with the package Dpwa.TorchSharp and without DpwaKeepAlive=false.")]
     public static partial void TorchSharpIsUnprotected(this ILogger logger);
 
+    [LoggerMessage(301, LogLevel.Warning, "Dpwa could not pin host memory for asynchronous transfers, so steps wait for the GPU: {Error}")]
+    public static partial void CannotPinMemory(this ILogger logger, string error);
+
     [LoggerMessage(207, LogLevel.Information, "The relay's moving average is out of date, so it begins again from the received weights.")]
     public static partial void RestartsAverage(this ILogger logger);
 

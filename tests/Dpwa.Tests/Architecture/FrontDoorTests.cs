@@ -22,15 +22,17 @@ public sealed class FrontDoorTests : IDisposable
     private static readonly string[] Functions =
         ["TensorSelection", "Permutation", "SchedulePace", "ScheduleEnd", "WeightsFile", "EnvironmentOptions", "Wording"];
 
+    /// <summary>The types with which a binding stages a model on a GPU in the background.</summary>
+    private static readonly string[] Devices = ["IDeviceQueue", "DeviceTransfer", "TransferAction"];
+
     private readonly ModuleDefinition _engine = ModuleDefinition.ReadModule(typeof(DpwaConnection).Assembly.Location);
 
     [Fact]
     public void The_C_interface_uses_only_the_listed_types()
     {
         string[] texts = ["CheckpointState", "WorkerStatus", "ConfigurationReader"];
-        string[] devices = ["IDeviceQueue", "DeviceTransfer", "TransferAction"];
         string[] process = ["LaunchedProgram", "OpenSockets", "SingleLogger"];
-        AssertSame([.. Door, .. Values, .. Functions, .. texts, .. devices, .. process], InternalTypesUsedBy("Dpwa.Native"));
+        AssertSame([.. Door, .. Values, .. Functions, .. texts, .. Devices, .. process], InternalTypesUsedBy("Dpwa.Native"));
     }
 
     /// <summary>Python's programs have their own checkpoint format, log and readers, which TorchSharp gets from the engine.</summary>
@@ -40,7 +42,8 @@ public sealed class FrontDoorTests : IDisposable
         string[] files = ["CheckpointFile", "StoredTensor", "StoredType", "LiveTensor", "CopyElements"];
         string[] messages = ["LogMessages", "StandardError", "Words"];
         string[] others = ["StreamShare`1", "Memfd"];
-        AssertSame([.. Door, .. Values, .. Functions, .. files, .. messages, .. others], InternalTypesUsedBy("Dpwa.TorchSharp"));
+        AssertSame(
+            [.. Door, .. Values, .. Functions, .. Devices, .. files, .. messages, .. others], InternalTypesUsedBy("Dpwa.TorchSharp"));
     }
 
     [Fact]

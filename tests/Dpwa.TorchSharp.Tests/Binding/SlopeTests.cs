@@ -10,8 +10,8 @@ namespace Dpwa.TorchSharp.Tests.Binding;
 public sealed class SlopeTests
 {
     [Theory]
-    [InlineData(1000, 1000, false)]
-    [InlineData(1 << 20, 61_681, true)]
+    [InlineData(1000, 1000, true)]
+    [InlineData(1 << 20, 61_681, false)]
     public void The_slope_is_the_gradient_times_an_earlier_displacement_on_a_bounded_sample(int weights, int sampled, bool hasUnused)
     {
         using DisposeScope scope = NewDisposeScope();
@@ -31,6 +31,26 @@ public sealed class SlopeTests
         probe.Measure();
 
         Assert.Equal(new Slope(-2 * sampled), probe.Take());
+    }
+
+    [Fact]
+    public void A_late_slope_comes_with_the_next_step_and_leaves_out_tiny_tensors()
+    {
+        using DisposeScope scope = NewDisposeScope();
+        Parameter large = nn.Parameter(zeros(1 << 20));
+        Parameter tiny = nn.Parameter(zeros(3));
+        using var probe = new SlopeProbe(optim.Adam([large, tiny]));
+        (large.sum() + tiny.sum()).backward();
+
+        for (int step = 0; step <= Slope.Lag + 1; step++)
+        {
+            probe.Measure();
+            Assert.Equal(double.NaN, probe.Take(isLate: true).Value);
+            using (no_grad())
+                (_, _) = (large.sub_(1), tiny.sub_(1));
+        }
+
+        Assert.Equal(-61_681, probe.Take(isLate: true).Value);
     }
 
     [Fact]

@@ -1,3 +1,4 @@
+using Dpwa.TorchSharp.Binding;
 using Dpwa.TorchSharp.Tests.Support;
 using TorchSharp;
 using TorchSharp.Modules;
@@ -67,22 +68,19 @@ public sealed class StagingTests
     }
 
     [Fact]
-    public void A_tensor_has_staging_memory_only_from_its_first_range_until_the_end()
+    public void Partial_loads_do_not_add_up_to_a_copy_of_the_model()
     {
-        using DisposeScope scope = NewDisposeScope();
-        using Linear net = nn.Linear(10, 10);
-        using var set = new ModuleParameterSet(net, null, stageAll: true);
+        const int Part = 2 << 20;
+        const int Parts = 12;
+        using var net = new Bag(("w", new Parameter(empty(Parts * Part))));
+        using var set = new ModuleParameterSet(net, options: null, stageAll: true);
         Assert.Equal(0, set.Staging.MemoryBytes);
-        set.Load([Floats(0, 0, 1), Floats(0, 50, 70)]);
-        set.Store([Floats(0, 50, 70)]);
-        Assert.Equal((4 * 100, 4 * (21 + 20)), (set.Staging.MemoryBytes, set.Staging.CopiedBytes));
+        for (int part = 0; part < Parts; part++)
+        {
+            set.Load([Floats(0, part * Part, (part + 1) * Part)]);
+            Assert.InRange(set.Staging.MemoryBytes, 4 * Part, Staging.KeptBytes);
+        }
 
-        nn.init.zeros_(net.bias!);
-        set.Load([Floats(1, 1, 3)]);
-        set.Floats(1).Fill(7);
-        set.Store([Floats(1, 1, 3)]);
-        Assert.Equal([0f, 7, 7, 0], net.bias!.data<float>().Take(4));
-        Assert.Equal(4 * 110, set.Staging.MemoryBytes);
         set.Dispose();
         Assert.Equal(0, set.Staging.MemoryBytes);
     }

@@ -1,6 +1,7 @@
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
+using Dpwa.TorchSharp.Binding;
 using TorchSharp;
 using TorchSharp.Modules;
 using static TorchSharp.torch;
@@ -62,7 +63,12 @@ internal sealed class JoinedRun(int workers) : IDisposable
 
     public List<Sequential> Averages { get; } = [];
 
+    public Dictionary<int, ModuleParameterSet> Sets { get; } = [];
+
     public string Method { get; init; } = "auto";
+
+    /// <summary>Whether the models are staged as on a GPU, whose transfers arrive 10 ms after each step.</summary>
+    public bool IsOnGpu { get; init; }
 
     /// <summary>Runs after each epoch of a worker. It may call <see cref="OnItsOwnAsync"/>.</summary>
     public Func<DpwaTraining, Task> AfterEpoch { get; set; } = static _ => Task.CompletedTask;
@@ -143,8 +149,13 @@ internal sealed class JoinedRun(int workers) : IDisposable
             SchedulerInterval = Interval,
             Accumulation = accumulation,
             DdpRanks = DdpRanks,
-            Connect = set => Cluster.Connect(
-                rank, set, _options with { Method = Method, LoggerFactory = Logs, Bootstrap = BootstrapSource.First }),
+            Tensors = IsOnGpu ? new() { SimulatedGpu = SimulatedGpu.InVirtualTime } : null,
+            Connect = set =>
+            {
+                Sets[rank] = (ModuleParameterSet)set;
+                DpwaOptions own = _options with { Method = Method, LoggerFactory = Logs, Bootstrap = BootstrapSource.First };
+                return Cluster.Connect(rank, set, own);
+            },
         };
         if (Data == "indexed")
         {
@@ -209,6 +220,8 @@ internal sealed class JoinedRun(int workers) : IDisposable
 
                 await OnItsOwnAsync(
                     () => training.Step(Backward(net, optimizer, batch, Seen, epoch, training.Adapter.Connection.Progress!.Value)));
+                if (IsOnGpu)
+                    After(StepTime / 10, () => Sets[rank].Queue.TryReport());
                 if (training.Every(LogEvery) is { } step && training.IsMain)
                     Seen.Logs.Add((step, training.Metrics.LossSince(logged)));
                 logged = training.Every(LogEvery) is null ? logged : training.Metrics;
