@@ -109,6 +109,7 @@ internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Worke
             string? gpu = gpus.For(workersBefore + share, request.GpusPerWorker);
             WorkerSpec spec = CreateSpec(request, config, worker.Name, rank, names.Length, threads, gpu);
             spec.Environment[ReservedGpus.Variable] = mayChooseGpu ? null : gpu;
+            if (workersBefore + share > 0) Torchrun.UseFreePort(spec.Environment);
             return spec with
             {
                 Cpus = request.Pin && Affinity.IsSupported ? cpus[share] : null,
@@ -154,6 +155,7 @@ internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Worke
             ?? (request.Ranks > 1 ? Environment.ProcessorCount : null);
         WorkerSpec worker = CreateSpec(request, config, launched.Name, launched.Shard.Rank, launched.Shard.WorldSize, threads, gpu);
         worker.Environment[ReservedGpus.Variable] = gpu;
+        if (launched.LocalRank > 0) Torchrun.UseFreePort(worker.Environment);
         return new LaunchPlan(config, [worker with { LogFile = directory.WorkerLogs([launched.Name])[0] }], notes);
     }
 

@@ -97,6 +97,16 @@ public sealed class IslandTests : CommandTest
         Assert.Contains(expected, run.OutputText + run.ErrorText);
     }
 
+    [Theory]
+    [InlineData("--workers 2", 0)]
+    [InlineData("--no-pin", 1)]
+    public async Task The_torchrun_of_a_machines_second_worker_takes_a_free_port(string options, int task)
+    {
+        Command run = await RunAsync(EndToEnd.SchedulerTests.Variables(task), options, "echo rank $DPWA_RANK standalone $PET_STANDALONE.");
+
+        Assert.Contains("rank 1 standalone 1.", run.OutputText);
+    }
+
     [Fact]
     public async Task The_ranks_divide_the_threads_of_their_worker()
     {
