@@ -55,5 +55,6 @@ fi
 
 "$python" -m pip install --quiet --no-deps --target "$work/site" "${wheel:-./python}" >&2
 "$python" -c 'import pytest' 2> /dev/null || "$python" -m pip install --quiet --target "$work/site" pytest >&2
-export PATH=$work/site/bin:$PATH PYTHONPATH=$work/site:$PWD/python OMP_NUM_THREADS=1 DPWA_TEST_TIMEOUT=${DPWA_TEST_TIMEOUT:-120}
+export PATH=$work/site/bin:$PATH PYTHONPATH=$work/site:$PWD/python OMP_NUM_THREADS=1
+[ "$DPWA_TEST_DEVICE" != cuda ] || export DPWA_TEST_TIMEOUT=${DPWA_TEST_TIMEOUT:-120}        # a hang must not take the whole time
 "$python" -m tests.support.gpu_report "${arguments[@]}"

@@ -35,7 +35,11 @@ def create_base():
 
 def main():
     arguments = llama.arguments(
-        BATCH, learning_rate=4e-3, bf16=True, gradient_checkpointing=True, save_strategy="no"
+        BATCH,
+        learning_rate=4e-3,
+        bf16=not notes.IS_SIMULATED,  # it is very slow on a CPU
+        gradient_checkpointing=True,
+        save_strategy="no",
     )
     lora = LoraConfig(r=32, lora_alpha=32, target_modules="all-linear", task_type="CAUSAL_LM")
     model = get_peft_model(create_base(), lora)
