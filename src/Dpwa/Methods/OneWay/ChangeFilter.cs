@@ -88,7 +88,14 @@ internal sealed class ChangeFilter(bool isOn, int tensors, float largestWeight =
         lock (_lock)
         {
             _largestWeight = Math.Max(_largestWeight, anchor.Largest);
-            if (block.Tensor.Role != TensorRole.Parameter || !IsSudden(_tensors[tensor], residual.Largest))
+
+            // While no peer is connected, the anchor waits, and a peer that returns starts from it. So that peer's running statistics
+            // are as far from this worker's as these have moved meanwhile.
+            ref History history = ref _tensors[tensor];
+            if (block.Tensor.Role == TensorRole.Statistic && block.Workers == 1)
+                history.Largest = Math.Max(history.Largest, residual.Largest);
+
+            if (block.Tensor.Role != TensorRole.Parameter || !IsSudden(history, residual.Largest))
                 return false;
         }
 
@@ -176,7 +183,7 @@ internal sealed class ChangeFilter(bool isOn, int tensors, float largestWeight =
         /// <summary>The largest change of a typical recent cycle.</summary>
         public float Usual;
 
-        /// <summary>The largest change that was accepted in any earlier cycle.</summary>
+        /// <summary>The largest change that was accepted in any earlier cycle, or that a statistic has had without peers.</summary>
         public float Largest;
 
         /// <summary>The largest change that was accepted in this cycle.</summary>

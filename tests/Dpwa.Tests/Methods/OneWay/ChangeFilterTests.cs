@@ -72,6 +72,28 @@ public class ChangeFilterTests
         Assert.Empty(cluster[0].Logs.Warnings);
     }
 
+    [Theory]
+    [InlineData(30)]
+    [InlineData(45)]
+    [InlineData(80)]
+    public void A_restarted_worker_is_accepted_although_the_running_statistics_have_moved_on(int stepsAway)
+    {
+        using var cluster = new DeviceCluster(2, Layout, options: GossipMethods.Options(GossipMethods.Sparse));
+        foreach (DeviceWorker worker in cluster.Workers)
+            Array.Clear(worker.Device[1]);
+        cluster.Train(40, Move(0.005f));
+        cluster[1].Dpwa.Dispose();
+        cluster.Train(stepsAway, Move(0.02f), only: [0]);
+
+        cluster.Connect(cluster[1], isRestarted: true);
+        cluster.Train(60, Move(0.02f));
+
+        Assert.Empty(cluster.Logged("PeerRejected"));
+        Assert.Equal(cluster[0].Device[1][0], cluster[1].Device[1][0], 0.1);
+
+        static Action<DeviceWorker> Move(float step) => worker => worker.Device[1][0] += step;
+    }
+
     [Fact]
     public void The_first_use_of_an_expert_that_has_only_decayed_is_accepted()
     {
