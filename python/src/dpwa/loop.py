@@ -399,10 +399,11 @@ class Loader:
         """Returns the running iteration over the loader, or starts a new one."""
         # If another loop took batches without a step, it only inspected or evaluated them. They
         # have to be drawn again, as after an interrupt, which closes the generator.
-        is_abandoned = (
-            reader is not self._reader and self._feed.engine_chooses and self._feed.has_consumed
-        )
+        is_new = reader is not self._reader
+        is_abandoned = is_new and self._feed.engine_chooses and self._feed.has_consumed
         self._reader = reader
+        if is_new:
+            self._feed.begin_loop()
         if self._batches is None:
             self._batches = self._passes()
         elif is_abandoned or inspect.getgeneratorstate(self._batches) == inspect.GEN_CLOSED:

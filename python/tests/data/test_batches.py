@@ -3,6 +3,7 @@
 The worker's peer is absent, so all results are exact.
 """
 
+import collections
 import itertools
 
 import pytest
@@ -100,6 +101,29 @@ def test_batches_that_are_read_ahead_count_once_they_reach_a_step(loop):
 
     loader = loop.join(DataLoader(range(40)))
     assert len(loop.train(in_pairs_at_first(iter(loader)))) == 40
+    assert loader.training.summary.samples_unread == 0
+
+
+def prefetched(batches, count):
+    waiting = collections.deque()
+    for batch in batches:
+        waiting.append(batch)
+        if len(waiting) > count:
+            yield waiting.popleft()
+    yield from waiting
+
+
+@pytest.mark.parametrize(
+    ("ahead", "epochs", "accumulation"), [(1, 1, 1), (1, 3, 1), (2, 3, 1), (1, 3, 2), (2, 3, 2)]
+)
+def test_the_run_ends_only_after_the_steps_of_prefetched_batches(loop, ahead, epochs, accumulation):
+    loader = loop.join(DataLoader(range(80), 4), epochs, accumulation=accumulation)
+    batches = (batch for _ in range(epochs) for batch in prefetched(loader, ahead))
+    in_run = itertools.takewhile(lambda _: not loader.training.done, batches)
+
+    trained = collections.Counter(sum(loop.train(in_run, accumulation), []))
+
+    assert trained == dict.fromkeys(range(80), epochs)
     assert loader.training.summary.samples_unread == 0
 
 

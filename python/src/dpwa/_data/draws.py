@@ -35,6 +35,7 @@ class Draws:
         self._plan = Plan()
         self._is_exhausted = False
         self._consumed = 0  #: the consumed draws that the engine does not know of yet
+        self._kept = 0  #: those of them that an earlier step has consumed
         #: for each prefetched batch, whether it is the last one of an epoch
         self._ends_epoch: collections.deque[bool] = collections.deque()
 
@@ -96,18 +97,29 @@ class Draws:
 
     def begin_pass(self, share: Share) -> None:
         """Empties the queue, and makes the next iteration over the share draw from here."""
+        # After a complete pass, the queue has only the draws that the script keeps for later steps.
+        if self._ends_epoch or not self._kept:
+            self.discard(including_consumed=False)
         self._ends_epoch.clear()
         if self._worker is not None:
-            self.discard(including_consumed=False)
             share.next_pass = self
 
     def count_consumed(self) -> None:
         self._consumed += 1
 
-    def take_consumed(self) -> int:
-        """Returns the number of draws that were consumed since the last call."""
-        consumed = self._consumed
-        self._consumed = 0
+    def take_consumed(self, keeps: int = 0) -> int:
+        """Returns the number of consumed draws that the engine does not know of yet.
+
+        Args:
+            keeps: The number of the last ones to leave for a later call. They have been reported
+                as skipped, which is put off too.
+        """
+        kept = min(keeps, self._consumed)
+        if self._share is not None and kept != self._kept:
+            self.skip((self._kept - kept) * self._share.samples_per_batch, is_held=False)
+        consumed = self._consumed - kept
+        self._consumed = kept
+        self._kept = kept
         return consumed
 
     def pop_ends_epoch(self) -> bool:

@@ -20,6 +20,9 @@ from .orders import ComputedOrder
 from .share import Share
 from .streams import StreamOrder, StreamState
 
+# Before its first step, a loop that reads ahead takes the batches of up to this many further steps.
+MAX_LOOKAHEAD = 8
+
 
 class DataMode(enum.IntEnum):
     """How the workers of a run divide its data."""
@@ -128,6 +131,8 @@ class Feed:
         self.held: list[Any] = []
         self._batches_in_pass = 0
         self._batches_in_step = 0  #: consumed and not skipped
+        self._ahead = 0  #: the consumed batches that the script keeps for later steps
+        self._is_first_step_of_loop = False
 
     @property
     def engine_chooses(self) -> bool:
@@ -249,6 +254,11 @@ class Feed:
         if self._drawn_share is not None:
             self._draws.begin_pass(self._drawn_share)
 
+    def begin_loop(self) -> None:
+        """Starts a loop of the script, which may put a prefetcher between the loader and itself."""
+        self._is_first_step_of_loop = True
+        self._ahead %= self.accumulation  # the last loop has dropped any batches for whole steps
+
     def consume(self) -> bool:
         """Records that the current step trains on the next batch of the pass.
 
@@ -303,12 +313,14 @@ class Feed:
         self._draws.discard(including_consumed=True)
         self.has_consumed = False
         self._batches_in_step = 0
+        self._ahead = 0
         self.held = []
 
     def end_step(self) -> tuple[int, int]:
         """Returns the draws that the step has consumed, and the samples that the script chose."""
         # A script that reads ahead takes more batches than a step trains on. These count as skipped
         # until a later step takes no batch, and therefore must have trained on them.
+        self._follow_lookahead()
         if not self.has_consumed:
             self._undo_skip(self.accumulation)
         elif self._batches_in_step > self.accumulation:
@@ -316,7 +328,21 @@ class Feed:
         self.has_consumed = False
         self._batches_in_step = 0
         chosen_by_script = 0 if self.engine_chooses else self._samples_per_step
-        return self._draws.take_consumed(), chosen_by_script
+        return self._draws.take_consumed(keeps=self._ahead), chosen_by_script
+
+    def _follow_lookahead(self) -> None:
+        """Updates the number of batches that wait in the script's prefetcher.
+
+        The engine learns of them only with their step, or it would end the run before that.
+        """
+        excess = self._batches_in_step - self.accumulation
+        share = self._drawn_share
+        if not self.has_consumed:
+            self._ahead = max(0, self._ahead - self.accumulation)
+        elif self._is_first_step_of_loop and share is not None and share.order.repeats == 1:
+            is_lookahead = 0 < excess <= MAX_LOOKAHEAD * self.accumulation
+            self._ahead += excess if is_lookahead else 0
+        self._is_first_step_of_loop = False
 
     def has_run_out(self) -> bool:
         """Returns whether the last draw had no unread samples. All ranks of an island call it."""

@@ -5,13 +5,10 @@ from __future__ import annotations
 import collections
 
 from .._data import Feed
+from .._data.feed import MAX_LOOKAHEAD
 from .._native.log import LOGGER
 
-# Before a loop's first step, a prefetching wrapper or a GradScaler that searches for its scale
-# takes the batches of up to this many steps.
-USUAL_EARLY_STEPS = 8
-
-# A GradScaler skips single steps. Only this many equal counts in a row are an accumulation.
+# A loop may skip single steps. Only this many equal counts in a row are an accumulation.
 STEADY_STEPS = 8
 
 
@@ -35,7 +32,7 @@ class BatchCounts:
         accumulation = self._feed.accumulation
         if self._lookahead is None:
             self._lookahead = batches
-            usual = accumulation * (1 + USUAL_EARLY_STEPS)
+            usual = accumulation * (1 + MAX_LOOKAHEAD)
         else:
             usual = max(self._lookahead, accumulation) + accumulation
         if batches > usual:
