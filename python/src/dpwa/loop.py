@@ -175,7 +175,7 @@ class Loader:
         position.is_in_loop = True
         try:
             has_trained = yield from self._train_until(
-                next_epoch if self._feed.epochs else math.inf
+                next_epoch if self._feed.epochs else math.inf, self._batch_counts
             )
             if has_trained:
                 self._end_epoch(next_epoch)
@@ -191,7 +191,8 @@ class Loader:
     def epoch_of_run(self, epoch: int) -> Iterator[Any]:
         """Yields batches until the run has completed an epoch, and those of at least one step.
 
-        It is for an integration that counts the script's epochs, also in a run of ``steps``.
+        It is for an integration that counts the script's epochs, also in a run of ``steps``. The
+        integration checks the accumulation itself, because the script cannot pass that.
 
         :meta private:
         """
@@ -282,7 +283,9 @@ class Loader:
                 training.epoch,
             )
 
-    def _train_until(self, epoch: float) -> Generator[Any, None, bool]:
+    def _train_until(
+        self, epoch: float, counts: BatchCounts | None = None
+    ) -> Generator[Any, None, bool]:
         """Yields batches until the run reaches an epoch, and at least one.
 
         Returns:
@@ -295,21 +298,28 @@ class Loader:
         has_stepped = False
         batches = 0  # since the last step
         unmarked_steps = UnmarkedSteps(self._core)
+        skips = self._core.skips
         while True:
             steps_before = training.steps_taken
+            skips_before = skips.by_scaler
             yield self._next(reader)
             batches += 1
             if batches >= accumulation:
                 self._core.boundaries.end_iteration()
 
             if training.steps_taken > steps_before:
-                if has_stepped:
-                    self._batch_counts.check_step(batches)
-                else:
-                    self._batch_counts.check_first_step(batches)
+                if counts and has_stepped:
+                    counts.check_step(batches)
+                elif counts:
+                    counts.check_first_step(batches)
                 has_stepped = True
                 batches = 0
-            elif not has_stepped:
+            elif skips.by_scaler > skips_before:
+                self._feed.skip(min(batches, accumulation))
+                batches = 0
+            elif has_stepped:
+                skips.count_batch()
+            else:
                 unmarked_steps.check()
 
             if training.done or self._position.is_complete:

@@ -62,10 +62,10 @@ class BatchCounts:
         LOGGER.warning(
             "This worker fetched %d batches for one optimizer step, but `accumulation=%d`. If "
             "you use gradient accumulation, pass the number of batches per step as "
-            "`accumulation=`. If your loop or a GradScaler skipped a step, the skipped batches "
-            "count as unread. Do not skip batches after a resume: the loader already continues "
-            "where the checkpoint ended. Do not compute a position from len(loader): a fast "
-            "worker gets more batches than that.",
+            "`accumulation=`. If your loop skipped a step, the skipped batches count as unread. "
+            "Do not skip batches after a resume: the loader already continues where the "
+            "checkpoint ended. Do not compute a position from len(loader): a fast worker gets "
+            "more batches than that.",
             batches,
             accumulation,
         )

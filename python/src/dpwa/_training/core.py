@@ -31,6 +31,7 @@ from ..result import MergeResult
 from .checks import ConsistencyChecks
 from .recipe import Recipe
 from .resumption import Resumption
+from .skipped_steps import SkippedSteps
 from .steps import StepBoundaries
 from .weight_copies import enter_run
 
@@ -79,6 +80,7 @@ class TrainingCore:
         schedules: The schedulers that follow that position.
         rates: The hooks that scale the optimizer's settings during each step.
         boundaries: Counts this worker's steps, and finds where each one ends.
+        skips: Notices the steps that a scaler or the loop skips.
         resumption: The state of the run in checkpoints.
         worker: The adapter, which connects the model to the engine.
         engine: The adapter's calls to the engine.
@@ -142,6 +144,7 @@ class TrainingCore:
             self._checks.changed_frozen,
         )
         self.boundaries = StepBoundaries(optimizers, feed, self._end_step)
+        self.skips = SkippedSteps(optimizers, feed)
         self.rates = StepRates(
             optimizers,
             is_scaled=recipe.may_scale,
@@ -320,6 +323,7 @@ class TrainingCore:
             self.schedules.warn_if_local()
 
     def _after_step(self, optimizer: torch.optim.Optimizer) -> None:
+        self.skips.stepped(optimizer)
         if self.stage is Stage.TRAINING:
             self.boundaries.stepped(optimizer)
             return
@@ -481,6 +485,7 @@ class TrainingCore:
     def _leave(self, outcome: str) -> None:
         self.resumption.end(outcome)
         self.boundaries.discard()
+        self.skips.end()
         self.feed.end()
         self._checks.end()
         if self.engine.termination:
@@ -494,6 +499,7 @@ class TrainingCore:
             return
         self.stage = Stage.RELEASED
         self.rates.remove()
+        self.skips.end()
         for update in self._ema_updates:
             update.remove()
         self.schedules.release()

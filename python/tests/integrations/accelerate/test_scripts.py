@@ -131,6 +131,15 @@ class TestHardRuns:
         assert {"checkpoint-480", "epoch-009", "model.pt"} <= {*script.files()}
         assert script.notes("logs", "w2")[-1]["step"] == 500
 
+    def test_a_worker_that_overflows_for_good_fails_and_the_other_one_completes_the_run(
+        self, script
+    ):
+        run = script.launch("--overflow", "w1")
+
+        assert re.search("(?s)w1 .*GradScaler.*w1 +. failed.*w2 +. finished", run.stdout)
+        assert "accumulation=" not in run.stdout
+        script.assert_one_model_is_saved(by="w2")
+
     def test_a_restarted_main_process_leaves_the_files_of_earlier_epochs_alone(
         self, script, tmp_path
     ):

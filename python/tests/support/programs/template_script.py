@@ -6,6 +6,7 @@ must be refused. It notes each step in the file steps-WORKER.
 
 import argparse
 import copy
+import itertools
 import json
 import math
 import os
@@ -20,6 +21,7 @@ from torch.utils.data import DataLoader
 
 WORKER = os.environ.get("DPWA_NAME", "alone")
 IS_RESTARTED = os.environ.get("DPWA_RESTART_COUNT", "0") != "0"
+BATCHES = itertools.count()
 
 
 def parse_args():
@@ -34,6 +36,7 @@ def parse_args():
     parser.add_argument("--resume", choices=["continue", "skip", "kohya"])
     parser.add_argument("--slow", default="", help="the worker that is three times slower")
     parser.add_argument("--kill", nargs="*", default=[], help="the workers that die at step 85")
+    parser.add_argument("--overflow", help="the worker whose loss stays NaN in float16")
     parser.add_argument("--deviation", default="")
     return parser.parse_args()
 
@@ -82,6 +85,11 @@ def loss_of(model, numbers):
     return (model(inputs) - inputs.sum(1, keepdim=True)).square().mean()
 
 
+def overflows(args, batch):
+    """Every worker has a few bad steps in a row. One of them never gets over them."""
+    return batch >= 8 and (batch < 14 or args.overflow == WORKER)
+
+
 def keep_pace(args):
     if WORKER == "alone":
         return
@@ -96,6 +104,8 @@ def main(args):
     accelerator = Accelerator(
         cpu=True, gradient_accumulation_steps=accumulation, log_with=FileTracker()
     )
+    if args.overflow:
+        accelerator.scaler = torch.amp.GradScaler("cpu")  # as mixed_precision="fp16" does on a GPU
     is_main_process = accelerator.is_main_process  # read only once, as kohya does
     if is_main_process:
         os.makedirs(args.output_dir, exist_ok=True)
@@ -141,6 +151,8 @@ def main(args):
             keep_pace(args)
             with accelerator.accumulate(model):
                 loss = loss_of(model, latents_cache[position] if latents_cache else numbers)
+                if args.overflow and overflows(args, next(BATCHES)):
+                    loss = loss * math.nan
                 accelerator.backward(loss)
                 rate = scheduler.get_last_lr()[0]
                 note("steps", step=global_step, epoch=epoch, rate=rate, samples=numbers.tolist())

@@ -174,6 +174,7 @@ class Fit:
         # With automatic optimization, a module skips a batch by returning None.
         if is_new and output is None and self._trainer.lightning_module.automatic_optimization:
             core.feed.skip()
+            core.skips.count_batch()  # with a scaler, the optimizer is not even called then
         # With manual optimization, each batch is one step, however many optimizers have stepped.
         if core.boundaries.is_manual and not training.done:
             core.boundaries.end()
