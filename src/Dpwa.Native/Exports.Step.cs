@@ -25,6 +25,13 @@ internal static unsafe partial class Exports
         return true;
     });
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_restore_if_not_finite")]
+    public static Status RestoreIfNotFinite(long worker) => OnModel(worker, static own =>
+    {
+        own.RestoreIfNotFinite();
+        return true;
+    });
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_step")]
     public static Status Step(long worker, NativeStep* step) => OnModel(worker, own =>
     {

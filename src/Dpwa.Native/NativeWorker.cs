@@ -103,6 +103,13 @@ internal sealed unsafe class NativeWorker : IDisposable
         ? state.Value
         : Use(mayUseModel: false, static own => own.CurrentState().Value);
 
+    /// <summary>Prepares the model for a checkpoint. Unless that replaces it, the state of the last step still describes it.</summary>
+    public void RestoreIfNotFinite()
+    {
+        bool isRestored = Worker.RestoreIfNotFinite();
+        StateAfterStep = isRestored ? null : _stateBeforeCall;
+    }
+
     public void Dispose()
     {
         Worker.Dispose();

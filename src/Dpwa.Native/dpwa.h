@@ -463,6 +463,10 @@ int32_t dpwa_update_wait(int64_t worker, double loss, dpwa_result *result);
  * treated as a training step. It never modifies the tensors. */
 int32_t dpwa_weights_loaded(int64_t worker);
 
+/* Checks all tensors, and recovers from a NaN or an infinity at once. Call it before you save a checkpoint, because steps
+ * can find such a value a few steps late. It loads the whole model, so skip it if you know that the tensors are finite. */
+int32_t dpwa_restore_if_not_finite(int64_t worker);
+
 /* Declares the plan of the run. If you resume, call dpwa_load first. After a final merge, it starts a new run. */
 int32_t dpwa_begin_plan(int64_t worker, const dpwa_plan *plan);
 

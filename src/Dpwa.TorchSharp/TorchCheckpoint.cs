@@ -129,6 +129,7 @@ public static class TorchCheckpoint
         string path, nn.Module net, OptimizerHelper[] optimizers, DpwaTorchAdapter? adapter, IReadOnlyDictionary<string, string>? notes)
     {
         ArgumentNullException.ThrowIfNull(net);
+        adapter?.Worker.RestoreIfNotFinite();
         Dictionary<string, string>? worker = adapter switch
         {
             null => [],

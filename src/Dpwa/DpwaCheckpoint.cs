@@ -31,13 +31,14 @@ public static class DpwaCheckpoint
         CheckpointFile.Write(path, [Flat(MemoryMarshal.AsMemory(parameters))], connection.Worker.Checkpoints.Metadata(), notes);
     }
 
-    /// <summary>Saves the connection's parameter set and the worker's training state.</summary>
+    /// <summary>Saves the connection's parameter set and the worker's training state. It first recovers from a NaN.</summary>
     /// <inheritdoc cref="Save(string, DpwaConnection, ReadOnlyMemory{float}, IReadOnlyDictionary{string, string})"
     /// path="/*[not(self::summary or @name='parameters')]"/>
     /// <exception cref="InvalidOperationException">The connection has no parameter set.</exception>
     public static void Save(string path, DpwaConnection connection, IReadOnlyDictionary<string, string>? notes = null)
     {
         IParameterSet set = SetOf(connection);
+        connection.Worker.RestoreIfNotFinite();
         Dictionary<string, string> metadata = connection.Worker.Checkpoints.Metadata();
         set.Load();
         CheckpointFile.Write(path, LiveTensor.Of(set), metadata, notes);

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support import devices
+from tests.support.islands import tensors_in
 from tests.support.programs.island_rank import Island
 from tests.support.skips import needs, needs_fsdp2
 
@@ -28,6 +29,17 @@ def test_the_trainer_resumes_with_different_island_sizes(islands):
 
     islands.assert_resumed(reports)
     islands.assert_one_model(reports, 3, "model.safetensors")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("framework", "file"), [("trainer", "out/*/model.safetensors"), ("lightning", "saved.ckpt")]
+)
+def test_an_island_recovers_from_a_nan_before_its_checkpoint(islands, tmp_path, framework, file):
+    islands.train(Island(2), Island(0), framework=framework, save_at=10, has_nan_at_save=True)
+
+    (saved,) = tmp_path.glob(file)
+    assert all(tensor.isfinite().all() for tensor in tensors_in(saved))
 
 
 def test_lightning_with_ddp_beside_an_ordinary_worker(islands, tmp_path):

@@ -91,7 +91,7 @@ class Islands(Workspace):
         written = [path.name for path in (self.folder / "out").glob("*" + Path(saved).suffix)]
         assert written == [saved]
         expected = reports[0]["weights"]
-        tensors = [one.tolist() for one in _tensors_in(self.folder / "out" / saved)]
+        tensors = [one.tolist() for one in tensors_in(self.folder / "out" / saved)]
         assert len(tensors) == len(expected)
         assert all(tensors.count(one) == expected.count(one) for one in expected)  # in any order
         assert not re.search("(?i)different order|different parameters|not averaged", self.output())
@@ -110,7 +110,7 @@ class Islands(Workspace):
             assert report["first_progress"] == pytest.approx(resumed, abs=5e-6)
 
 
-def _tensors_in(path):
+def tensors_in(path):
     if path.suffix == ".safetensors":
         from safetensors.torch import load_file
 

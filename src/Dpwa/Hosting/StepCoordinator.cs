@@ -23,6 +23,9 @@ internal sealed class StepCoordinator(
 {
     private bool _isWaiting;
 
+    /// <summary>Whether <see cref="RestoreIfNotFinite"/> has replaced the model, which the next step's result reports.</summary>
+    private bool _wasRestored;
+
     public required JoinCoordinator Join { get; init; }
 
     public required MergeCoordinator Merge { get; init; }
@@ -79,7 +82,23 @@ internal sealed class StepCoordinator(
         UpdateResult? result = await method.EndStepAsync(loss, wait, limit).ConfigureAwait(false);
         loop.Timer?.AddExchange(context.Now - began);
         _isWaiting = result is null;
-        return result;
+        if (result is not { } ended || !_wasRestored)
+            return result;
+        _wasRestored = false;
+        return ended with { ModelWasReplaced = true };
+    }
+
+    /// <summary>
+    /// Restores a model that is not finite, before the program saves it. Steps find a NaN late, because they read only a part of the
+    /// model, and a device's in the background. Returns true if the parameters have been restored; otherwise, false.
+    /// </summary>
+    public bool RestoreIfNotFinite()
+    {
+        if (!live.Recovers || sessions.Current.State is not WorkerState.Training)
+            return false;
+        bool isRestored = method.RestoreIfNotFinite();
+        _wasRestored |= isRestored;
+        return isRestored;
     }
 
     /// <summary>Records that the program has set the weights; see <see cref="DpwaConnection.WeightsLoaded"/>.</summary>

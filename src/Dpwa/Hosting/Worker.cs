@@ -177,6 +177,13 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         Steps.WeightsLoaded();
     }
 
+    /// <inheritdoc cref="StepCoordinator.RestoreIfNotFinite"/>
+    public bool RestoreIfNotFinite()
+    {
+        using CallGuard.Scope call = _guard.Enter();
+        return Steps.RestoreIfNotFinite();
+    }
+
     /// <summary>Declares the plan of a loop. After a final merge, that begins a new run.</summary>
     public void BeginPlan(PlanRequest request)
     {

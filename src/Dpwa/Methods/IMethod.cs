@@ -36,6 +36,10 @@ internal interface IMethod : IPeerUpdates, IDisposable
     {
     }
 
+    /// <summary>Checks the whole live model, and restores it as a later step would if it is not finite.</summary>
+    /// <returns>true if the parameters have been restored; otherwise, false.</returns>
+    bool RestoreIfNotFinite() => false;
+
     /// <summary>Makes the live model the shared state for the final merge. Returns null if readers hold every snapshot for now.</summary>
     LastModel? TryFinish();
 

@@ -224,6 +224,20 @@ internal sealed class LiveModel(WorkerContext context, Replica replica, WorkerPo
         bool IsNotFinite(Piece piece) => !FiniteCopy.IsFinite(piece.In(model), piece.Tensor.Type);
     }
 
+    /// <summary>Waits for the device, and returns the indices of the tensors with a NaN or an infinity that is not constant.</summary>
+    public HashSet<int> FindNotFinite()
+    {
+        AwaitDevice();
+        HashSet<int> tensors = [];
+        AllPieces(piece =>
+        {
+            if (!FiniteCopy.IsFinite(piece.In(model), piece.Tensor.Type))
+                tensors.Add(piece.Index);
+            return true;
+        });
+        return tensors;
+    }
+
     /// <summary>Stages the planned pieces, and hides infinities that never change, such as those of a mask.</summary>
     public void Open(CopyPlan plan)
     {

@@ -16,10 +16,12 @@ from .._native.staging import Range, Request
 from .._worker.core import WorkerCore, as_number
 from .._worker.handle import WorkerOptions
 from .async_staging import AsyncStaging
+from .averages import module_of
 from .changes import FrozenWatch, LoadHooks, is_power_of_two
 from .exchanged import ExchangedTensors
 from .model import ModelParts, TorchModel
-from .names import named_buffers, named_parameters
+from .names import named_buffers, named_parameters, unwrap
+from .saves import SaveHooks, are_finite, can_check
 from .shards import shard_of
 from .staging import Staging
 from .warnings import ModelWarnings, Problem, warn_of_all_reduce
@@ -69,7 +71,18 @@ class TorchCore(WorkerCore):
         }
         self._load_hooks = LoadHooks(self.net, averaged, weakref.WeakMethod(self._report_load))
         self._remove_hooks = weakref.finalize(self, self._load_hooks.remove)
+        self.save_hooks = self._hook_saves(parts, is_island)
+        self._remove_save_hooks = weakref.finalize(self, self.save_hooks.remove)
         self.weights_loaded()
+
+    def _hook_saves(self, parts: ModelParts, is_island: bool) -> SaveHooks:
+        check = weakref.WeakMethod(self.restore_if_not_finite)
+        # In an island, a restore needs all ranks, but a single one may call state_dict().
+        if is_island or not can_check():
+            return SaveHooks([], [], check)
+        nets = map(unwrap, parts.nets)
+        averages = [module for module in map(module_of, parts.ema) if module is not None]
+        return SaveHooks([*nets, *averages], self._model.optimizers.all, check)
 
     # The tensors
 
@@ -108,6 +121,7 @@ class TorchCore(WorkerCore):
 
     def release_model(self) -> None:
         self._remove_hooks()
+        self._remove_save_hooks()
         self._staging.free()
         self._async_staging.free()
         if not self._handle.is_open:
@@ -145,6 +159,20 @@ class TorchCore(WorkerCore):
         self._exchanged.scan()
         super().weights_loaded()
 
+    def restore_if_not_finite(self) -> None:
+        """Recovers from a NaN now, so that no checkpoint gets it. In an island, all ranks call it.
+
+        The engine finds a NaN a few steps late, because it reads only a part of the model in each
+        step, and a GPU's in the background.
+        """
+        if self._is_model_finite():
+            return
+        with torch.inference_mode(False):  # a program may save during its validation
+            self._exchange("restore the model", self._call, self._engine.dpwa_restore_if_not_finite)
+
+    def _is_model_finite(self) -> bool:
+        return are_finite(self._exchanged.present.values())
+
     def final_merge(self, wait: float | None, leaving: bool) -> MergeCore:
         self._catch_up_with_model()
         return super().final_merge(wait, leaving)
@@ -170,6 +198,7 @@ class TorchCore(WorkerCore):
 
     def _count_step(self) -> None:
         self._steps += 1
+        self.save_hooks.stepped()
         if is_power_of_two(self._steps) or self._steps % SCAN_EVERY == 0:
             self._exchanged.scan()
 

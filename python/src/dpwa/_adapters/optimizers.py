@@ -78,14 +78,15 @@ class Optimizers:
     """
 
     def __init__(self, optimizers: object, parameters: Mapping[str, torch.Tensor]) -> None:
-        self._optimizers = [_innermost(one) for one in as_list(optimizers)]
+        #: the optimizers inside all wrappers
+        self.all = [_innermost(one) for one in as_list(optimizers)]
         #: the names of the parameters that an optimizer updates
         self.trained: set[str] = set()
         #: tensors that an optimizer updates but that are not part of the model
         self.foreign: list[torch.Tensor] = []
 
         names = {_identity(parameter): name for name, parameter in parameters.items()}
-        groups = [group for optimizer in self._optimizers for group in optimizer.param_groups]
+        groups = [group for optimizer in self.all for group in optimizer.param_groups]
         for group in groups:
             for tensor in group["params"]:
                 name = names.get(_identity(tensor))
@@ -103,7 +104,7 @@ class Optimizers:
             in_any_rank: Combines the findings of an island's ranks, each of which may hold only a
                 shard of the state.
         """
-        for optimizer in self._optimizers:
+        for optimizer in self.all:
             entries = [(state, key) for state, key in _entries(optimizer) if key in RESETTABLE]
             is_damaged = in_any_rank(any(_has_nan(state[key]) for state, key in entries))
             if not is_damaged:
@@ -120,7 +121,7 @@ class Optimizers:
         Call it after :meth:`repair`.
         """
         names = set()
-        for optimizer in self._optimizers:
+        for optimizer in self.all:
             tensors = [
                 state[key]
                 for state, key in _entries(optimizer)
@@ -138,7 +139,7 @@ class Optimizers:
         """
         return [
             f"'{key}' of {type(optimizer).__qualname__}"
-            for optimizer in self._optimizers
+            for optimizer in self.all
             for key in _keys_of_copies(optimizer)
         ]
 

@@ -185,6 +185,10 @@ class IslandCore(TorchCore):
             self._forget_samples()
             self._has_loaded = True
 
+    def _is_model_finite(self) -> bool:
+        self._reshard()
+        return all(self._island.gather("save a checkpoint", super()._is_model_finite()))
+
     def _repair_optimizers(self) -> None:
         self._model.optimizers.repair(self._island.in_any_rank)
 

@@ -100,4 +100,6 @@ def _save(
     if training and training.result:
         training.result.core.save_in_place("a checkpoint of Fabric", write, all_ranks=True)
     elif identity.is_main_worker():
+        if training:
+            training.before_checkpoint()
         write()

@@ -27,7 +27,7 @@ TORCHRUN = (
 
 
 class CurrentTraining(Protocol):
-    """The part of a training that decides which process is the main one."""
+    """The part of a training that decides which process is the main one, and lets it save."""
 
     @property
     def is_main(self) -> bool: ...
@@ -37,6 +37,8 @@ class CurrentTraining(Protocol):
 
     @property
     def result(self) -> MergeResult | None: ...
+
+    def before_checkpoint(self) -> None: ...
 
 
 _training: CurrentTraining | None = None

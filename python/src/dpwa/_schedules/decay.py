@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 from collections.abc import Iterator
 from typing import Callable
@@ -34,15 +35,22 @@ class RepeatedUpdate:
         name: The name of the method; see :func:`update_method`.
         steps: A function that returns the step counts, or ``None`` outside the training.
         minimum: The least number of repeats. It is 0 if a step of the recipe consists of several.
+        context: Returns the context in which the updates run.
     """
 
     def __init__(
-        self, average: object, name: str, steps: Callable[[], StepCounts | None], minimum: int
+        self,
+        average: object,
+        name: str,
+        steps: Callable[[], StepCounts | None],
+        minimum: int,
+        context: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext,
     ) -> None:
         self._average = average
         self._name = name
         self._count_steps = steps
         self._minimum = minimum
+        self._context = context
         self._method = getattr(type(average), name)
         self._last_counts: StepCounts | None = None
         vars(average)[name] = self
@@ -64,8 +72,9 @@ class RepeatedUpdate:
         args = tuple(map(_reusable, args))
         kwargs = {name: _reusable(value) for name, value in kwargs.items()}
         result = None
-        for _ in range(repeats):
-            result = self._method(self._average, *args, **kwargs)
+        with self._context():
+            for _ in range(repeats):
+                result = self._method(self._average, *args, **kwargs)
         return result
 
     def __reduce__(self) -> tuple[object, ...]:

@@ -171,11 +171,13 @@ class TrainingCore:
         if not self.shares_steps:
             return []
         minimum = int(self.feed.workers_per_step <= 1)
+        # An update may read state_dict(), whose check would wait for the GPU in each step.
+        no_save = self.engine.save_hooks.suspended
         updates = []
         for average in self.recipe.ema:
             method = update_method(average)
             if method:
-                updates.append(RepeatedUpdate(average, method, self._ema_steps, minimum=minimum))
+                updates.append(RepeatedUpdate(average, method, self._ema_steps, minimum, no_save))
         return updates
 
     # The state of this worker.
@@ -380,6 +382,11 @@ class TrainingCore:
     def resign_as_main(self) -> None:
         """Gives up the role of the main process until the next step."""
         self._is_main = False
+
+    def before_checkpoint(self) -> None:
+        """Does for an island what ``state_dict()`` does in other workers. All its ranks call it."""
+        if self.island.world and self.stage is Stage.TRAINING:
+            self.engine.restore_if_not_finite()
 
     def _publish_schedules(self) -> None:
         if not self.has_peers:

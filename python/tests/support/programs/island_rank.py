@@ -45,6 +45,7 @@ class Island:
     evaluates: bool = False
     nan_at: int = 0  #: the batch after which the last rank gets a NaN
     save_at: int = 0  #: the step after which the main process writes a checkpoint, and all die
+    has_nan_at_save: bool = False  #: whether a NaN appears just before a framework's checkpoint
     resumes: bool = False
     #: the batch before which the last rank of w1 dies, and the others wait for its return
     kill_at: int = 0
@@ -149,6 +150,11 @@ def _shard(net, mesh=None):
     mesh = mesh or dist.device_mesh.init_device_mesh(devices.DEVICE, (dist.get_world_size(),))
     fully_shard(net.body, mesh=mesh)
     return fully_shard(net, mesh=mesh)
+
+
+def _before_checkpoint(net):
+    if net.island.has_nan_at_save:
+        net.head.weight.data.fill_(torch.nan)
 
 
 def _note_checkpoint(training):
@@ -284,7 +290,9 @@ def _with_trainer(net, data, island):
 
     class Checkpoint(TrainerCallback):
         def on_step_end(self, args, state, control, **_):
-            control.should_save |= island.save_at == trainer.dpwa.steps_taken
+            if island.save_at == trainer.dpwa.steps_taken:
+                _before_checkpoint(net)
+                control.should_save = True
 
         def on_save(self, args, state, control, **_):
             if island.save_at:
@@ -341,6 +349,7 @@ def _with_lightning(net, data, island):
 
         def on_train_batch_end(self, *_):
             if island.save_at == strategy.training.steps_taken:
+                _before_checkpoint(net)
                 self.trainer.save_checkpoint("saved.ckpt")
                 _note_checkpoint(strategy.training)
 

@@ -91,6 +91,13 @@ internal sealed class AdPsgdMethod(
 
     public void WeightsLoaded() => replica.WeightsLoaded();
 
+    public bool RestoreIfNotFinite()
+    {
+        if (replica.Newest is null || live.FindNotFinite().Count == 0)
+            return false;
+        return SyncNow();
+    }
+
     /// <summary>Applies what peers have contributed to the shared state since the last step, if anything.</summary>
     public void ApplyRemoteUpdates()
     {
@@ -149,7 +156,12 @@ internal sealed class AdPsgdMethod(
             return false;
         if (TryQueueSync())
             return false;
+        return SyncNow();
+    }
 
+    /// <summary>Syncs on the training thread. Returns true if the model was not finite and has been replaced.</summary>
+    private bool SyncNow()
+    {
         bool isFinite = live.Sync().IsFinite;
         _job?.HasFoundNotFinite = false;
         return !isFinite && live.Recovers;

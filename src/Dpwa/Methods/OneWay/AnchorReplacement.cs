@@ -39,6 +39,31 @@ internal sealed class AnchorReplacement(
         return recovers;
     }
 
+    /// <summary>
+    /// Does at once what the visits would do with values that are not finite. A parameter restores the whole model, and any other tensor
+    /// only itself. Returns true in the first case.
+    /// </summary>
+    public bool RecoverIfNotFinite()
+    {
+        HashSet<int> tensors = live.FindNotFinite();
+        if (tensors.Count == 0)
+            return false;
+
+        live.StopDevice();
+        TakeReplacement();
+        if (tensors.Any(tensor => replica.Layout.Tensors[tensor].Role == TensorRole.Parameter))
+            return Recover();
+
+        for (int block = 0; block < runner.Blocks.Length; block++)
+        {
+            if (tensors.Contains(runner.Blocks[block].Index))
+                runner.Reset(block);
+        }
+
+        staging.Update();
+        return false;
+    }
+
     public bool TryCreate()
     {
         Snapshot? anchor = live.TryPublishAnchor(out bool isFinite);

@@ -175,6 +175,13 @@ internal sealed class MethodRunner
         return anchor;
     }
 
+    /// <summary>Marks a block for a reset to the anchor.</summary>
+    public void Reset(int block)
+    {
+        using (LockStripes.Enter(block))
+            _pending.Reset(block);
+    }
+
     /// <summary>Marks the whole model for a reset to the anchor.</summary>
     public void ResetAll()
     {

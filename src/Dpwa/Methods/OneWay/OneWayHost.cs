@@ -116,6 +116,8 @@ internal sealed class OneWayHost(
 
     public void WeightsLoaded() => replacement.MayBeLoaded = true;
 
+    public bool RestoreIfNotFinite() => streams.Neighbors is not null && runner.HasAnchor && replacement.RecoverIfNotFinite();
+
     public LastModel? TryFinish() => end.TryFinish(stepsToMix: 3 * UnsentStepsAtFault);
 
     public Task HandOverAsync() => end.HandOverAsync();

@@ -167,6 +167,11 @@ class DpwaStrategy(LateBase):
 
     # Checkpoints, which the program can also save and load outside of fit().
 
+    def lightning_module_state_dict(self) -> dict[str, Any]:
+        if self._is_at(FitStage.TRAINING):
+            self._session.core.before_checkpoint()
+        return super().lightning_module_state_dict()
+
     def save_checkpoint(
         self, checkpoint: dict[str, Any], filepath: str | Path, storage_options: object = None
     ) -> None:

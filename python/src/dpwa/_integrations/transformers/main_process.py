@@ -88,6 +88,7 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         if not may_write:
             return
         self._has_final_checkpoint = self._training.done
+        self._training.core.before_checkpoint()
         args = self._trainer.args
         self._lead("write a checkpoint", self._move_earlier_run)
         self._latest_step = int(self._trainer.state.global_step)
