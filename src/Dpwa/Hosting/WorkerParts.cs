@@ -123,7 +123,7 @@ internal sealed class WorkerParts
         var parts = new MethodParts(Endpoint, transport: Endpoint, Heartbeats, Ledgers, model, memory, Start.IsRejoining)
         {
             Handover = Handover,
-            Beta1Phase = () => Loop.Scaling.Beta1Phase,
+            Scaling = () => Loop.Scaling,
             ExchangeEnded = Waiter.Changed,
             CreateStreams = CreateStreams,
         };

@@ -59,7 +59,7 @@ internal static class MethodFactory
     private static OneWayHost CreateSparse(MethodParts parts)
     {
         parts.Heartbeats.OwnHeader.Method = AnnouncedMethod.Sparse;
-        return CreateOneWay(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Beta1Phase), MethodKind.Sparse);
+        return CreateOneWay(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Scaling), MethodKind.Sparse);
     }
 
     private static OneWayHost CreateOneWay(MethodParts parts, OneWayMethod method, MethodKind kind)

@@ -4,6 +4,7 @@ using Dpwa.Membership;
 using Dpwa.Policies;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
+using Dpwa.Training;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods;
@@ -67,8 +68,8 @@ internal sealed class MethodParts
 
     public required Handover Handover { get; init; }
 
-    /// <summary>Returns <see cref="OptimizerScale.Beta1Phase"/>.</summary>
-    public Func<double>? Beta1Phase { get; init; }
+    /// <summary>Returns the changes to the recipe of the current training, with which sparse gossip's settings go together.</summary>
+    public Func<RecipeScaling>? Scaling { get; init; }
 
     /// <summary>Wakes the training thread if it waits for an exchange.</summary>
     public required Action ExchangeEnded { get; init; }

@@ -531,6 +531,13 @@ internal static partial class LogMessages
     public static partial void VisitsAreRare(this ILogger logger, double steps, int interval);
 
     [LoggerMessage(
+        302,
+        LogLevel.Debug,
+        "The link is slow, so this worker publishes its weights further ahead, and scales its learning rate that much less. Pass "
+            + "--lr-factor to disable this.")]
+    public static partial void PublishesAhead(this ILogger logger);
+
+    [LoggerMessage(
         183,
         LogLevel.Debug,
         "No peer has been connected for {Steps} steps. This worker continues alone, and no longer keeps its updates for them.")]

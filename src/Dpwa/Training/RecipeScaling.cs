@@ -1,5 +1,6 @@
 using Dpwa.Execution;
 using Dpwa.Membership;
+using Dpwa.Monitoring;
 using Dpwa.Replication;
 
 namespace Dpwa.Training;
@@ -24,6 +25,8 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
     /// <summary>The part of the run over which β1 falls.</summary>
     private const double Beta1Ramp = 0.3;
 
+    private const double NoticeableLead = 0.1;
+
     /// <summary>A slope spans two steps besides its lag, and may arrive from a GPU one step later.</summary>
     private const int StepsInSlope = Slope.Lag + 3;
 
@@ -47,6 +50,12 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
 
     /// <inheritdoc cref="OptimizerScale.Beta1Phase"/>
     public double Beta1Phase { get; private set; }
+
+    /// <summary>The link's shortfall, which sparse gossip records.</summary>
+    public LinkShortfall Link { get; } = new();
+
+    /// <summary>The part of <see cref="LinkShortfall.Lead"/> that the learning rate has made room for, for any thread.</summary>
+    public double Lead { get; private set; }
 
     /// <summary>The number of workers, including those that have not been discovered yet.</summary>
     public int WorldSize => Math.Max(shard.WorldSize, context.Peers.WorkerCount);
@@ -74,15 +83,18 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
         };
         Rule = rule;
 
+        bool lowersBeta1 = rule is { Kind: OptimizerKind.Adam, Mode: ScalingMode.Full, IsSparse: true };
+        Beta1Phase = lowersBeta1 ? Math.Min(1, progress / Beta1Ramp) : 0;
+        double ramped = ScalingRule.Ramped(GivenFactor ?? rule.Factor(), progress);
+        Lead = LeadInPlaceOf(ramped);
+
         double boost = NextBoost(slope ?? Slope.Unknown, progress);
-        double common = boost * ScalingRule.Ramped(GivenFactor ?? rule.Factor(), progress);
+        double common = boost * ramped / (1 + Lead);
         Factor = common * rule.SiteWeight(trainers.RelativeDataSize ?? 1);
         Record(progress, trainers);
         if (mode == ScalingMode.Manual)
             return OptimizerScale.None with { LearningRate = Factor };
 
-        bool lowersBeta1 = rule is { Kind: OptimizerKind.Adam, Mode: ScalingMode.Full, IsSparse: true };
-        Beta1Phase = lowersBeta1 ? Math.Min(1, progress / Beta1Ramp) : 0;
         return new OptimizerScale
         {
             LearningRate = Factor,
@@ -104,11 +116,23 @@ internal sealed class RecipeScaling(WorkerContext context, Heartbeats heartbeats
     /// <summary>Returns the factor after the ramp if all workers take part; 1 if the program applies none.</summary>
     public double PlannedFactor(double? split) => FinalFactor is null ? 1 : GivenFactor ?? RuleForAll(split).Factor();
 
+    /// <summary>Returns the lead that takes the place of a part of a factor.</summary>
+    /// <remarks>Both lengthen the steps that peers get. A rate that is tuned for one process does not tolerate both in full.</remarks>
+    private double LeadInPlaceOf(double factor)
+    {
+        if (GivenFactor is not null || factor <= 1)
+            return 0;
+        double lead = Math.Min(Beta1Phase * Link.Lead, factor - 1);
+        if (lead > NoticeableLead)
+            context.Log.Once("lead")?.PublishesAhead();
+        return lead;
+    }
+
     private double NextBoost(Slope slope, double progress)
     {
         // At the start, every rate goes downhill. And a level that has grown at the end of a decay must not multiply the next peak.
         bool waits = progress < ScalingRule.Ramp || slope.HasScheduleRisen;
-        double limit = waits ? 1 : Rule.MaxFactor() / Rule.Factor();
+        double limit = waits || !Rule.FollowsSlope ? 1 : (1 + Lead) * Rule.MaxFactor() / Rule.Factor();
 
         // The jump to a copied model is no step of the optimizer.
         bool spansJump = ledgers.Step - ledgers.ReplacedAt < StepsInSlope;

@@ -36,7 +36,7 @@ internal sealed class LockStripes(WorkerContext context, StripeMap map, Func<Wei
 
     private readonly (Lock Lock, WeightBlock Block)[] _stripes = [.. Enumerable.Range(0, map.Count).Select(_ => (new Lock(), create()))];
 
-    /// <summary>Held while all stripes are wanted. A lock is not fair, so a thread with many blocks would otherwise keep its stripe.</summary>
+    /// <summary>Held while all stripes are wanted. Locks are not fair, so a thread with many blocks could keep its stripe.</summary>
     private readonly Lock _turnstile = new();
 
     private Action<int>? _runStripe;

@@ -214,7 +214,7 @@ internal sealed class MethodRunner
         double budget = _publisher.Budget;
         _schedule.Begin(round, budget);
         if (Workers > 1)
-            _method.Pace(budget / _publisher.StepsInRound / _elements, Workers);
+            _method.Pace(budget / _publisher.StepsInRound * _context.Options.ExchangeEvery / _elements, Workers);
         if (_policies.HasJumped)
             _filter.Suspect(ChangeFilter.Self);
     }
