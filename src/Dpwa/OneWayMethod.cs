@@ -58,11 +58,4 @@ public abstract class OneWayMethod
     /// <param name="message">The message.</param>
     /// <returns>false if the message is malformed; otherwise, true.</returns>
     public abstract bool Receive(string peer, WeightBlock block, ReadOnlySpan<byte> message);
-
-    /// <summary>Tells a built-in method, before the visits of a step, how much the links let it send to each peer.</summary>
-    /// <param name="bytesPerWeight">The bytes for each step that exchanges, and each weight of the model.</param>
-    /// <param name="workers">The number of workers that are connected, including this one.</param>
-    internal virtual void Pace(double bytesPerWeight, int workers)
-    {
-    }
 }

@@ -36,7 +36,7 @@ internal sealed class LockStripes(WorkerContext context, StripeMap map, Func<Wei
 
     private readonly (Lock Lock, WeightBlock Block)[] _stripes = [.. Enumerable.Range(0, map.Count).Select(_ => (new Lock(), create()))];
 
-    /// <summary>Held while all stripes are wanted. Locks are not fair, so a thread with many blocks could keep its stripe.</summary>
+    /// <summary>Held around the locks of all stripes. Locks are not fair, so a thread with many blocks could keep its stripe.</summary>
     private readonly Lock _turnstile = new();
 
     private Action<int>? _runStripe;
@@ -63,12 +63,9 @@ internal sealed class LockStripes(WorkerContext context, StripeMap map, Func<Wei
     /// <summary>Locks all stripes, for a change of the whole state.</summary>
     public Scope EnterAll()
     {
-        lock (_turnstile)
-        {
-            foreach ((Lock one, _) in _stripes)
-                one.Enter();
-        }
-
+        _turnstile.Enter();
+        foreach ((Lock one, _) in _stripes)
+            one.Enter();
         return new(this);
     }
 
@@ -96,6 +93,7 @@ internal sealed class LockStripes(WorkerContext context, StripeMap map, Func<Wei
         {
             foreach ((Lock one, _) in stripes._stripes)
                 one.Exit();
+            stripes._turnstile.Exit();
         }
     }
 }

@@ -2,7 +2,6 @@ using System.Numerics.Tensors;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using Dpwa.Tensors;
-using Dpwa.Training;
 
 namespace Dpwa.Methods.Sparse;
 
@@ -22,9 +21,9 @@ namespace Dpwa.Methods.Sparse;
 /// <para>The method combines ideas of SparseLoCo (arXiv 2508.15706) and CocktailSGD (Wang et al., ICML 2023).</para>
 /// </remarks>
 /// <param name="modelSize">The number of weights, which determines how often they are visited.</param>
-/// <param name="scaling">Returns the changes to the recipe, without which the settings for many workers or a slow link overshoot.</param>
+/// <param name="beta1Phase">Returns how far Adam's β1 has been lowered, without which the settings for many workers overshoot.</param>
 [SkipLocalsInit]
-internal sealed class SparseGossip(long modelSize, Func<RecipeScaling>? scaling = null) : OneWayMethod
+internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = null) : OneWayMethod
 {
     /// <summary>Above this number of weights, visits and their queued updates take much of a machine, so they are rarer.</summary>
     private const long LargeModel = 250_000_000;
@@ -63,8 +62,6 @@ internal sealed class SparseGossip(long modelSize, Func<RecipeScaling>? scaling 
     /// <summary>The size to aim for on a very slow link. A message with only a few values would consist mostly of its header.</summary>
     private const int MinValues = 16;
 
-    private const int UsualValueBytes = 2;
-
     /// <summary>The bytes that the engine adds to a message.</summary>
     private const int Overhead = 2;
 
@@ -77,16 +74,16 @@ internal sealed class SparseGossip(long modelSize, Func<RecipeScaling>? scaling 
 
     public override string Name => GossipMethods.Sparse;
 
-    public override int VisitInterval => Math.Max(modelSize > LargeModel ? 8 : 4, scaling?.Invoke().Link.VisitInterval ?? 0);
+    public override int VisitInterval => modelSize > LargeModel ? 8 : 4;
 
     public override bool IsThreadSafe => true;
 
     /// <summary>The share of the weights that all workers together publish in a step, if the links allow it.</summary>
     private double Rate => modelSize > LargeModel ? 0.02 : 0.048;
 
-    private float Beta1Phase => (float)(scaling?.Invoke().Beta1Phase ?? 0);
+    private float Beta1Phase => (float)(beta1Phase?.Invoke() ?? 0);
 
-    public override void Reset(int blocks) => _blocks = [.. Enumerable.Repeat(new BlockState { BytesPerValue = UsualValueBytes }, blocks)];
+    public override void Reset(int blocks) => _blocks = [.. Enumerable.Repeat(new BlockState { BytesPerValue = 2 }, blocks)];
 
     public override void Visit(WeightBlock block, ReadOnlySpan<float> weights)
     {
@@ -104,7 +101,7 @@ internal sealed class SparseGossip(long modelSize, Func<RecipeScaling>? scaling 
         float many = Math.Clamp((block.Workers - FewWorkers) / (ManyWorkers - FewWorkers), 0, 1) * Beta1Phase;
         float pull = float.Lerp(Beta1Phase > 0 ? PullOfAdam : Pull, PullOfMany, many);
         float kept = MathF.Exp(-pull * state.ValuesHeard / block.Length);
-        float lead = Math.Max(many * (GainOfMany - 1), (float)(scaling?.Invoke().Lead ?? 0));
+        float lead = many * (GainOfMany - 1);
 
         Span<int> indices = stackalloc int[WeightBlock.MaxLength];
         int chosen = TopK.Select(block.Residual, count, ref state.Threshold, indices);
@@ -143,9 +140,6 @@ internal sealed class SparseGossip(long modelSize, Func<RecipeScaling>? scaling 
         _blocks[block.Index].ValuesHeard = Math.Min(_blocks[block.Index].ValuesHeard + count, 16 * WeightBlock.MaxLength);
         return true;
     }
-
-    internal override void Pace(double bytesPerWeight, int workers) =>
-        scaling?.Invoke().Link.Record(workers * bytesPerWeight / UsualValueBytes);
 
     /// <summary>Returns the usual size of a step's messages about a tensor, if neither a link nor the CPU limits them.</summary>
     public double EstimateBytesPerStep(TensorInfo tensor, int workers)
