@@ -101,6 +101,8 @@ public sealed class ModuleParameterSet : IParameterSet, IDeviceQueue, IDisposabl
 
     bool IDeviceQueue.CanQueue => Queue.CanQueue;
 
+    bool IDeviceQueue.FitsModel => Queue.FitsModel;
+
     Action<long>? IDeviceQueue.Arrived { get => Queue.Arrived; set => Queue.Arrived = value; }
 
     internal TensorSelection Selection { get; }

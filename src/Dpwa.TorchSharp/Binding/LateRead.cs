@@ -30,7 +30,13 @@ internal sealed class LateRead : IDisposable
         using DisposeScope scope = NewDisposeScope();
         Device source = values.device;
         Tensor host = values.detach().to(ScalarType.Float64).to(CPU, copy: true, non_blocking: true);
-        _tickets ??= new(source);
+        if (_tickets?.DeviceType != source.type)
+        {
+            // A copy from a GPU into memory that is not pinned would wait for the GPU.
+            _tickets?.Dispose();
+            _tickets = new(source);
+        }
+
         _tickets.Send(_tickets.Sent + 1, source);
         _pending = (host.DetachFromDisposeScope(), source);
     }

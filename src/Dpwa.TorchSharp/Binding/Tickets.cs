@@ -18,7 +18,10 @@ internal sealed unsafe class Tickets : IDisposable
         _host = HostMemory.Allocate(1, ScalarType.Int64, isPinned: device.type == DeviceType.CUDA);
         _arrived = (long*)HostMemory.AddressOf(_host);
         *_arrived = 0;
+        DeviceType = device.type;
     }
+
+    public DeviceType DeviceType { get; }
 
     /// <summary>The last ticket that was sent. Any thread may read it.</summary>
     public long Sent { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }

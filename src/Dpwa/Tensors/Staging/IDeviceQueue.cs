@@ -19,6 +19,9 @@ internal interface IDeviceQueue
     /// <summary>Whether the current model can be staged in this way, as of the last <see cref="IParameterSet.Synchronize"/>.</summary>
     bool CanQueue { get; }
 
+    /// <summary>false if the device is known to refuse the current model. A refused job loses the changes that it has taken.</summary>
+    bool FitsModel => true;
+
     /// <summary>The size of each buffer. Once the device has been able to queue, it never changes.</summary>
     int BufferBytes { get; }
 

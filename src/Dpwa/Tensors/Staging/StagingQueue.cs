@@ -81,6 +81,9 @@ internal sealed class StagingQueue(IDeviceQueue device, Action synchronize)
     /// <summary>Queues the next job, if one is ready. Returns false if the device refuses it.</summary>
     public bool TryQueue()
     {
+        if (!device.FitsModel)
+            return false;
+
         IDeviceJob job;
         long ticket = ++_ticket;
         lock (_lock)

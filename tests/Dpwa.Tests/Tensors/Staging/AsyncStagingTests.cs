@@ -162,6 +162,21 @@ public class AsyncStagingTests
     }
 
     [Fact]
+    public void A_model_that_leaves_its_device_keeps_its_unpublished_progress()
+    {
+        using DeviceCluster cluster = Start(workers: 2, options: GossipMethods.Options(GossipMethods.Sparse));
+        cluster.Train(10);
+        cluster.Train(4, only: [1]);
+        cluster.Cluster.Run(DeviceCluster.StepTime);
+        double before = cluster[0].Device[1].Average();
+
+        (Devices(cluster)[0].FitsModel, cluster[0].Drift) = (false, 0.001f);
+        cluster.Train(1, only: [0]);
+
+        Assert.InRange(cluster[0].Device[1].Average() - before, 0.0008, 0.0011);
+    }
+
+    [Fact]
     public void Asynchronous_staging_can_be_disabled()
     {
         using DeviceCluster cluster = Start(workers: 2, options: AdPsgd with { Policies = new() { AsyncStaging = false } });

@@ -18,6 +18,8 @@ internal sealed class QueuedWorker(ParameterLayout layout, int index, VirtualClu
 
     public bool CanQueue => true;
 
+    public bool FitsModel { get; set; } = true;
+
     public int Buffers => _buffers.Count;
 
     public int BufferBytes { get; set; } = 1 << 20;
@@ -60,7 +62,7 @@ internal sealed class QueuedWorker(ParameterLayout layout, int index, VirtualClu
     {
         if (IsOutOfMemory)
             throw new InvalidOperationException("The device is out of memory.");
-        if (_chance.NextDouble() < Refusals)
+        if (_chance.NextDouble() < Refusals || !FitsModel)
             return false;
         AddBuffers();
         DeviceTransfer[] all = [.. transfers];
