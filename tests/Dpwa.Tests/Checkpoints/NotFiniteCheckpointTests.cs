@@ -1,3 +1,4 @@
+using Dpwa.Tests.Methods;
 using Dpwa.Tests.Tensors.Staging;
 
 namespace Dpwa.Tests.Checkpoints;
@@ -43,6 +44,21 @@ public sealed class NotFiniteCheckpointTests : IDisposable
         Assert.All(saved.Device[1], value => Assert.True(float.IsFinite(value)));
         Assert.Equal(unpublished, saved.Device[0][7], 0.002);
         Assert.Equal(0, cluster[0].OptimizerRepairs);
+    }
+
+    [Fact]
+    public void A_worker_that_cannot_recover_before_its_download_ends_refuses_to_save()
+    {
+        using var run = new NoisyQuadratic(2) { Network = NoisyQuadratic.Links(stepsPerModel: 100) };
+        run.Train(5);
+        run.Cluster.Freeze(1, frozen: true);
+        run.Train(300, only: [0]);
+        run.Cluster.Freeze(1, frozen: false);
+        run.Train(50);
+        run[1].Weights[7] = float.NaN;
+
+        Assert.Throws<InvalidOperationException>(() => DpwaCheckpoint.Save(_scratch.Path, run[1].Dpwa));
+        Assert.False(File.Exists(_scratch.Path));
     }
 
     [Fact]

@@ -43,6 +43,7 @@ internal sealed class AnchorReplacement(
     /// Does at once what the visits would do with values that are not finite. A parameter restores the whole model, and any other tensor
     /// only itself. Returns true in the first case.
     /// </summary>
+    /// <exception cref="InvalidOperationException">There are such values, and the anchor is being downloaded.</exception>
     public bool RecoverIfNotFinite()
     {
         HashSet<int> tensors = live.FindNotFinite();
@@ -50,6 +51,13 @@ internal sealed class AnchorReplacement(
             return false;
 
         live.StopDevice();
+        if (!runner.HasAnchor)
+        {
+            throw new InvalidOperationException(
+                "Cannot save the model: it contains a NaN or an infinity, and this worker is still downloading a peer's model to "
+                    + "replace it. Keep the last checkpoint, and save again later.");
+        }
+
         TakeReplacement();
         if (tensors.Any(tensor => replica.Layout.Tensors[tensor].Role == TensorRole.Parameter))
             return Recover();

@@ -116,7 +116,7 @@ internal sealed class OneWayHost(
 
     public void WeightsLoaded() => replacement.MayBeLoaded = true;
 
-    public bool RestoreIfNotFinite() => streams.Neighbors is not null && runner.HasAnchor && replacement.RecoverIfNotFinite();
+    public bool RestoreIfNotFinite() => streams.Neighbors is not null && !download.IsAnchorMissing && replacement.RecoverIfNotFinite();
 
     public LastModel? TryFinish() => end.TryFinish(stepsToMix: 3 * UnsentStepsAtFault);
 
