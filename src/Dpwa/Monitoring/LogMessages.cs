@@ -175,7 +175,7 @@ internal static partial class LogMessages
         340,
         LogLevel.Warning,
         "dpwa run gave this worker GPU {Reserved}, but its command changed CUDA_VISIBLE_DEVICES to {Visible}, so workers may share a "
-            + "GPU. Remove that setting from your script, or gpu_ids from Accelerate's, and set the variable before dpwa run instead.")]
+            + "GPU. Remove that setting from your script or its launcher, and set the variable before dpwa run instead.")]
     public static partial void SeesOtherGpus(this ILogger logger, string reserved, string visible);
 
     [LoggerMessage(295, LogLevel.Warning, "{Warning}")]
