@@ -8,6 +8,7 @@ using Dpwa.Methods.Sparse;
 using Dpwa.Policies;
 using Dpwa.Reconciliation;
 using Dpwa.Replication;
+using Dpwa.Training;
 using Dpwa.Transport;
 
 namespace Dpwa.Methods;
@@ -15,6 +16,9 @@ namespace Dpwa.Methods;
 /// <summary>Creates the method that the options name, and wires its parts.</summary>
 internal static class MethodFactory
 {
+    /// <summary>The size of a value in a message of sparse gossip, with its index.</summary>
+    private const double UsualBytesPerValue = 2;
+
     public static IMethod Create(MethodParts parts)
     {
         DpwaOptions options = parts.Context.Options;
@@ -59,7 +63,15 @@ internal static class MethodFactory
     private static OneWayHost CreateSparse(MethodParts parts)
     {
         parts.Heartbeats.OwnHeader.Method = AnnouncedMethod.Sparse;
-        return CreateOneWay(parts, new SparseGossip(parts.Replica.Layout.Elements, parts.Scaling), MethodKind.Sparse);
+        Func<RecipeScaling> scaling = parts.Scaling;
+        var method = new SparseGossip(parts.Replica.Layout.Elements, () => scaling().Beta1Phase)
+        {
+            IntervalOfLink = () => scaling().Link.VisitInterval,
+            LeadOfLink = () => scaling().Lead,
+        };
+        OneWayHost host = CreateOneWay(parts, method, MethodKind.Sparse);
+        host.Runner.Budgeted = bytesPerWeight => scaling().Link.Record(bytesPerWeight / UsualBytesPerValue);
+        return host;
     }
 
     private static OneWayHost CreateOneWay(MethodParts parts, OneWayMethod method, MethodKind kind)

@@ -69,7 +69,7 @@ internal sealed class MethodParts
     public required Handover Handover { get; init; }
 
     /// <summary>Returns the changes to the recipe of the current training, with which sparse gossip's settings go together.</summary>
-    public Func<RecipeScaling>? Scaling { get; init; }
+    public required Func<RecipeScaling> Scaling { get; init; }
 
     /// <summary>Wakes the training thread if it waits for an exchange.</summary>
     public required Action ExchangeEnded { get; init; }

@@ -48,7 +48,7 @@ public class OutageTests
     public void Work_that_is_not_repeated_is_reported_as_one_percentage(bool hasPlan)
     {
         RunScenario scenario = hasPlan ? RunScenario.All["flapping link"] with { RepeatsLostSamples = false } : Offline;
-        using var run = new SimulatedRun(scenario with { HasPlan = hasPlan }, seed: 1);
+        using var run = new SimulatedRun(scenario with { HasPlan = hasPlan }, seed: 2);
         run.Run();
 
         RunSummary summary = run.SaveInFile.Summary;

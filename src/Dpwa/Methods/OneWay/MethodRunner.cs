@@ -115,6 +115,9 @@ internal sealed class MethodRunner
     /// <inheritdoc cref="Publisher.Rate"/>
     public double SendRate => _publisher.Rate;
 
+    /// <summary>Called in each round with the bytes that all workers together may publish for a weight in a step that exchanges.</summary>
+    public Action<double>? Budgeted { get; set; }
+
     /// <summary>The residual after the last step; null before that, and if the workers share no anchor.</summary>
     public Residual? Residual { get; set; }
 
@@ -214,7 +217,7 @@ internal sealed class MethodRunner
         double budget = _publisher.Budget;
         _schedule.Begin(round, budget);
         if (Workers > 1)
-            _method.Pace(budget / _publisher.StepsInRound * _context.Options.ExchangeEvery / _elements, Workers);
+            Budgeted?.Invoke(Workers * budget / _publisher.StepsInRound * _context.Options.ExchangeEvery / _elements);
         if (_policies.HasJumped)
             _filter.Suspect(ChangeFilter.Self);
     }

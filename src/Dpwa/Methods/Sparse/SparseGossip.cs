@@ -74,7 +74,13 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
 
     public override string Name => GossipMethods.Sparse;
 
-    public override int VisitInterval => modelSize > LargeModel ? 8 : 4;
+    public override int VisitInterval => Math.Max(modelSize > LargeModel ? 8 : 4, IntervalOfLink?.Invoke() ?? 0);
+
+    /// <summary>Returns the longer interval that a slow link calls for.</summary>
+    public Func<int>? IntervalOfLink { get; init; }
+
+    /// <summary>Returns the multiple of its residual by which a weight moves on before it is published on a slow link.</summary>
+    public Func<double>? LeadOfLink { get; init; }
 
     public override bool IsThreadSafe => true;
 
@@ -101,7 +107,7 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
         float many = Math.Clamp((block.Workers - FewWorkers) / (ManyWorkers - FewWorkers), 0, 1) * Beta1Phase;
         float pull = float.Lerp(Beta1Phase > 0 ? PullOfAdam : Pull, PullOfMany, many);
         float kept = MathF.Exp(-pull * state.ValuesHeard / block.Length);
-        float lead = many * (GainOfMany - 1);
+        float lead = Math.Max(many * (GainOfMany - 1), (float)(LeadOfLink?.Invoke() ?? 0));
 
         Span<int> indices = stackalloc int[WeightBlock.MaxLength];
         int chosen = TopK.Select(block.Residual, count, ref state.Threshold, indices);
