@@ -1,11 +1,13 @@
 """Measures the cost of GPU staging per step, and how often sparse gossip visits each block.
 
-    python3 benchmarks/staging.py [--device simulated | cuda] [--milliseconds 80 600] [--seconds 20]
+    python3 benchmarks/staging.py [--device simulated | cuda] [--model gpt2 | lora]
+                                  [--milliseconds 80 600] [--seconds 20]
 
-Two workers have GPT-2's 498 MB of weights, and use the default configuration. Each step runs one
-kernel that only consumes time, and adds noise to 1/16 of the weights. The loop either reads its
-loss after every step, as most loops do, or never synchronizes with the GPU. The table shows the
-worse of the two workers, measured in the second half of training.
+Two workers have GPT-2's 498 MB of weights, or the 168 MB of a LoRA for Llama 8B in 448 tensors, and
+use the default configuration. Each step runs one kernel that only consumes time, and adds noise to
+1/16 of the weights. The loop either reads its loss after every step, as most loops do, or never
+synchronizes with the GPU. The table shows the worse of the two workers, measured in the second half
+of training.
 
 The simulated GPU (in python/tests/support) copies with the CPU on the training thread. That time
 is not attributed to Dpwa, but it takes a core away from the engine's threads, so use an idle
@@ -33,7 +35,13 @@ NORM = [(768,), (768,)]
 ATTENTION = [(768, 2304), (2304,), (768, 768), (768,)]
 MLP = [(768, 3072), (3072,), (3072, 768), (768,)]
 BLOCK = [*NORM, *ATTENTION, *NORM, *MLP]
-SHAPES = [(50257, 768), (1024, 768), *(12 * BLOCK), *NORM]
+GPT2 = [(50257, 768), (1024, 768), *(12 * BLOCK), *NORM]
+
+# The inputs and outputs of the seven matrices in a layer of Llama 8B.
+MATRICES = [*2 * [(4096, 4096), (4096, 1024), (4096, 14336)], (14336, 4096)]
+LORA = 32 * [shape for inputs, outputs in MATRICES for shape in [(16, inputs), (outputs, 16)]]
+
+MODELS = {"gpt2": GPT2, "lora": LORA}
 PARTS = 16
 FEWEST_STEPS = 48
 
@@ -54,6 +62,8 @@ COLUMNS = [
     "training thread",
     "its CPU time",
     "other threads' CPU time",
+    "copied to the host",
+    "copied to the GPU",
     "GPU idle",
     "GPU memory",
     "host memory (page-locked)",
@@ -130,6 +140,7 @@ def train(
     configuration: str,
     barrier: Barrier,
     device: str,
+    model: str,
     seconds: float,
     steps: int,
     reads_loss: bool,
@@ -143,7 +154,7 @@ def train(
     torch.set_num_threads(1)
     torch.manual_seed(0)
     net = torch.nn.ParameterList(
-        torch.empty(shape, device="cuda").uniform_(-0.05, 0.05) for shape in SHAPES
+        torch.empty(shape, device="cuda").uniform_(-0.05, 0.05) for shape in MODELS[model]
     )
     parts = list(zip(*(tensor.detach().view(-1).tensor_split(PARTS) for tensor in net)))
     torch.manual_seed(1 + index)
@@ -184,6 +195,8 @@ def train(
             "thread": mean["wall"] - mean.get("emulated", 0) - mean.get("waited", 0),
             "cpu": mean["cpu"] - mean.get("emulated_cpu", 0),
             "background": (total["process"] - total["cpu"]) / measured,
+            "to_host": mean.get("bytes_to_host"),
+            "to_device": mean.get("bytes_to_device"),
             "idle": total["idle"] / total["wall"] if last else None,
             "device": torch.cuda.max_memory_allocated() - on_device,
             "pinned": last.get("pinned_bytes"),
@@ -233,10 +246,10 @@ def run_pair(function: Callable[..., T], settings: str, *arguments: object) -> t
 
 
 def measure(
-    device: str, settings: str, seconds: float, steps: int, reads_loss: bool
+    device: str, model: str, settings: str, seconds: float, steps: int, reads_loss: bool
 ) -> Measurements:
     """Returns the worse of the two workers' values for each measurement."""
-    first, second = run_pair(train, settings, device, seconds, steps, reads_loss)
+    first, second = run_pair(train, settings, device, model, seconds, steps, reads_loss)
     return {
         name: None if value is None else max(value, second[name]) for name, value in first.items()
     }
@@ -257,6 +270,8 @@ def format_cells(result: Measurements, kernel_seconds: float) -> list[str]:
         with_share(result["thread"]),
         with_share(result["cpu"]),
         f"{1000 * result['background']:.1f} ms",
+        format_optional(result["to_host"], 1e-6, "{:.1f} MB"),
+        format_optional(result["to_device"], 1e-6, "{:.1f} MB"),
         format_optional(result["idle"], 100, "{:.1f} %"),
         f"{result['device'] / 1e6:.0f} MB",
         f"{result['host'] / 1e6:,.0f} MB ({pinned})",
@@ -274,6 +289,7 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--device", choices=["simulated", "cuda"], default="simulated")
+    parser.add_argument("--model", choices=MODELS, default="gpt2")
     parser.add_argument(
         "--milliseconds",
         type=float,
@@ -290,7 +306,7 @@ def main() -> None:
         seconds = milliseconds / 1000
         steps = max(FEWEST_STEPS, round(options.seconds / seconds))
         for staging, reads_loss, settings in WAYS:
-            result = measure(options.device, settings, seconds, steps, reads_loss)
+            result = measure(options.device, options.model, settings, seconds, steps, reads_loss)
             loop = "reads its loss" if reads_loss else "never waits"
             print_row([f"{milliseconds:.0f} ms", staging, loop, *format_cells(result, seconds)])
 
