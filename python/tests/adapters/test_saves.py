@@ -107,3 +107,16 @@ def test_the_update_of_a_moving_average_does_not_wait_for_the_check(exit_stack):
         assert check.call_count == 0
         average.module.state_dict()
         assert check.call_count == 1
+
+
+@pytest.mark.parametrize("method", ["sparse", "ad-psgd"])
+def test_a_restore_between_forward_and_backward_does_not_break_the_training(exit_stack, method):
+    program = Program(exit_stack, method)
+    program.step(has_nan=True)
+    for _ in range(6):
+        program.optimizer.zero_grad()
+        loss = program.net(torch.randn(4, 200, device=DEVICE)).square().sum()
+        program.net.state_dict()
+        loss.backward()
+        program.optimizer.step()
+    assert loss.isfinite()

@@ -82,7 +82,9 @@ class Staging:
                 dist.broadcast(pack, 0)
             for live, new in self._pairs(pack, parts, only_source=False):
                 is_rounded = torch.promote_types(live.dtype, new.dtype) != new.dtype
-                live.copy_(_with_lost_digits(new, live) if is_rounded else new)
+                # A restore may come between a forward and a backward pass, which would fail if
+                # autograd saw the change.
+                live.data.copy_(_with_lost_digits(new, live) if is_rounded else new)
 
     def synchronize(self) -> None:
         """Waits until the devices have finished their work."""
