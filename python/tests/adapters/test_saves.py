@@ -120,3 +120,20 @@ def test_a_restore_between_forward_and_backward_does_not_break_the_training(exit
         loss.backward()
         program.optimizer.step()
     assert loss.isfinite()
+
+
+def test_a_compiled_function_may_call_state_dict(exit_stack):
+    program = Program(exit_stack)
+    average = Average()
+    torch.compile(average.update, backend="eager", fullgraph=True)(program.net)
+    assert torch.equal(average.module[0].weight, program.net[0].weight)
+
+
+def test_the_check_does_not_wait_while_a_cuda_graph_is_captured(exit_stack):
+    program = Program(exit_stack)
+    is_capturing = mock.patch.multiple(
+        torch.cuda, is_initialized=lambda: True, is_current_stream_capturing=lambda: True
+    )
+    with mock.patch.object(core, "are_finite") as check, is_capturing:
+        program.net.state_dict()
+    check.assert_not_called()

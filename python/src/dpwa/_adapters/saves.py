@@ -62,6 +62,8 @@ class SaveHooks:
             handle.remove()
 
     def _before_save(self, is_outermost: bool, *_: object) -> None:
+        if _is_building_graph():
+            return
         # Another thread must not change the weights in the middle of a step.
         if threading.get_ident() != self._thread:
             return
@@ -79,6 +81,13 @@ class _SaveHook(Hook):
         # the values of the tensors.
         self()
         return super().__reduce__()
+
+
+def _is_building_graph() -> bool:
+    """A graph saves nothing, and cannot contain the check's wait for the device."""
+    if torch.compiler.is_compiling():
+        return True
+    return torch.cuda.is_initialized() and torch.cuda.is_current_stream_capturing()
 
 
 def are_finite(tensors: Iterable[torch.Tensor]) -> bool:
