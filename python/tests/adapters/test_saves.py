@@ -137,3 +137,14 @@ def test_the_check_does_not_wait_while_a_cuda_graph_is_captured(exit_stack):
     with mock.patch.object(core, "are_finite") as check, is_capturing:
         program.net.state_dict()
     check.assert_not_called()
+
+
+def test_a_further_state_dict_reads_only_the_parameters_that_have_changed(exit_stack):
+    program = Program(exit_stack)
+    program.net.state_dict()
+    with torch.no_grad():
+        program.net[0].bias.add_(1)
+    with mock.patch.object(core, "are_finite") as check:
+        program.net.state_dict()
+    read = set(map(id, check.call_args.args[0]))
+    assert [name for name, one in program.net.named_parameters() if id(one) in read] == ["0.bias"]

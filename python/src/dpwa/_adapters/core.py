@@ -21,7 +21,7 @@ from .changes import FrozenWatch, LoadHooks, is_power_of_two
 from .exchanged import ExchangedTensors
 from .model import ModelParts, TorchModel
 from .names import named_buffers, named_parameters, unwrap
-from .saves import SaveHooks, are_finite, can_check
+from .saves import CheckedParameters, SaveHooks, are_finite, can_check
 from .shards import shard_of
 from .staging import Staging
 from .warnings import ModelWarnings, Problem, warn_of_all_reduce
@@ -71,6 +71,7 @@ class TorchCore(WorkerCore):
         }
         self._load_hooks = LoadHooks(self.net, averaged, weakref.WeakMethod(self._report_load))
         self._remove_hooks = weakref.finalize(self, self._load_hooks.remove)
+        self._checked = CheckedParameters()
         self.save_hooks = self._hook_saves(parts, is_island)
         self._remove_save_hooks = weakref.finalize(self, self.save_hooks.remove)
         self.weights_loaded()
@@ -171,7 +172,11 @@ class TorchCore(WorkerCore):
             self._exchange("restore the model", self._call, self._engine.dpwa_restore_if_not_finite)
 
     def _is_model_finite(self) -> bool:
-        return are_finite(self._exchanged.present.values())
+        unchecked = self._checked.others_of(self._exchanged.present.values())
+        is_finite = are_finite(unchecked)
+        if is_finite:
+            self._checked.add(unchecked)
+        return is_finite
 
     def final_merge(self, wait: float | None, leaving: bool) -> MergeCore:
         self._catch_up_with_model()
@@ -199,6 +204,7 @@ class TorchCore(WorkerCore):
     def _count_step(self) -> None:
         self._steps += 1
         self.save_hooks.stepped()
+        self._checked.clear()
         if is_power_of_two(self._steps) or self._steps % SCAN_EVERY == 0:
             self._exchanged.scan()
 

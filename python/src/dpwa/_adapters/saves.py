@@ -83,6 +83,33 @@ class _SaveHook(Hook):
         return super().__reduce__()
 
 
+class CheckedParameters:
+    """The parameters that were found to be finite since the last step.
+
+    A moving average may call ``state_dict()`` for each of its keys, and must not read the whole
+    model each time. Buffers are not recorded, because a batch norm leaves their versions unchanged.
+    """
+
+    def __init__(self) -> None:
+        self._versions: dict[int, int] = {}
+
+    def others_of(self, tensors: Iterable[torch.Tensor]) -> list[torch.Tensor]:
+        """Returns the tensors that are not recorded, or that have changed since."""
+        return [one for one in tensors if not self._is_unchanged(one)]
+
+    def add(self, tensors: Iterable[torch.Tensor]) -> None:
+        for tensor in tensors:
+            if isinstance(tensor, torch.nn.Parameter) and not tensor.is_inference():
+                self._versions[id(tensor)] = torch_internals.tensor_version(tensor)
+
+    def clear(self) -> None:
+        self._versions.clear()
+
+    def _is_unchanged(self, tensor: torch.Tensor) -> bool:
+        version = self._versions.get(id(tensor))
+        return version is not None and version == torch_internals.tensor_version(tensor)
+
+
 def _is_building_graph() -> bool:
     """A graph saves nothing, and cannot contain the check's wait for the device."""
     if torch.compiler.is_compiling():
