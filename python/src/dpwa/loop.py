@@ -297,6 +297,7 @@ class Loader:
         reader = object()
         has_stepped = False
         batches = 0  # since the last step
+        first_batches = 0  # of the first step
         unmarked_steps = UnmarkedSteps(self._core)
         skips = self._core.skips
         while True:
@@ -312,13 +313,14 @@ class Loader:
                     counts.check_step(batches)
                 elif counts:
                     counts.check_first_step(batches)
+                first_batches = first_batches or batches
                 has_stepped = True
                 batches = 0
             elif skips.by_scaler > skips_before:
                 self._feed.skip(min(batches, accumulation))
                 batches = 0
             elif has_stepped:
-                skips.count_batch()
+                skips.count_batch(usual=first_batches)
             else:
                 unmarked_steps.check()
 

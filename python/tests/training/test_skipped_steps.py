@@ -6,7 +6,7 @@ import math
 import pytest
 import torch
 from torch import nn
-from torch.utils.data import DataLoader
+from torch.utils.data import DataLoader, IterableDataset
 
 import dpwa
 from dpwa._training.skipped_steps import CHECK_EVERY, MAX_IDLE_STEPS, MAX_SKIPPED_STEPS
@@ -37,6 +37,11 @@ class Net(nn.Module):
         assert self.batches < 5 * STEPS, "the loop does not end"
         loss = self.layer(inputs.to(DEVICE)).float().square().mean() / 100
         return {"loss": loss * (math.nan if self.batches in self.bad else 1)}
+
+
+class Stream(IterableDataset):
+    def __iter__(self):
+        return iter(DATA * 100)
 
 
 class Program:
@@ -203,6 +208,20 @@ def test_a_loop_that_skips_all_its_batches_by_itself_fails(exit_stack):
     with pytest.raises(RuntimeError, match="would never end"):
         program.loop()
     assert program.net.batches > MAX_IDLE_STEPS
+
+
+def test_a_long_accumulation_that_is_not_declared_skips_no_steps(exit_stack):
+    program = Program(exit_stack, ())
+    accumulation = MAX_IDLE_STEPS + 28
+    loader = dpwa.join(
+        program.net, program.optimizer, DataLoader(Stream()), steps=1000, **program.options
+    )
+    exit_stack.callback(loader.training.close)
+    with Warnings():
+        for number, batch in zip(range(1, 3 * accumulation + 1), loader):
+            if number % accumulation == 0:
+                program.step(batch)
+    assert loader.training.steps_taken == 3
 
 
 @needs("lightning")

@@ -66,15 +66,19 @@ class SkippedSteps:
         self._histories[id(optimizer)].is_skipped = getattr(optimizer, "found_inf", False)
         self._idle_batches = 0
 
-    def count_batch(self) -> None:
+    def count_batch(self, usual: int = 1) -> None:
         """Records a batch of a training loop.
+
+        Args:
+            usual: The number of batches that the loop has taken for its first step. It may
+                accumulate gradients without having declared that.
 
         Raises:
             RuntimeError: If too many have come without a step.
         """
         self._idle_batches += 1
         steps = max(MAX_IDLE_STEPS, self._feed.steps_per_epoch or 0)
-        if self._idle_batches > steps * self._feed.accumulation + 1:
+        if self._idle_batches > max(steps * self._feed.accumulation + 1, 2 * usual):
             raise RuntimeError(
                 f"This worker has skipped its last {steps} optimizer steps, so its loop would "
                 "never end. If the loop or its loss scaler skips the batches with a NaN or an "
