@@ -200,5 +200,6 @@ class TestSteps:
             for _ in range(4):
                 optimizer.step()
             buffers = [weakref.ref(host) for host in training.worker.core._async_staging._hosts]
+        training.close()  # finish() leaves the worker open for saving
         assert buffers
         assert [buffer() for buffer in buffers] == [None] * len(buffers)
