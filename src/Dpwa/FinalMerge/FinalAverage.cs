@@ -19,7 +19,7 @@ namespace Dpwa.FinalMerge;
 /// </remarks>
 internal sealed class FinalAverage(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, MergeMembers members, Replica replica, SnapshotDownload transfer,
-    ProfileJudge judge, OwnContribution own)
+    ProfileJudge judge, OwnContribution own, FinalDownload download)
 {
     /// <summary>With shared data, the residuals of this many peers are as good as those of all. It also limits the downloads.</summary>
     private const int FewPeers = 3;
@@ -141,6 +141,10 @@ internal sealed class FinalAverage(
 
         if (_owner == context.Id && why == Contribution.Stale && judge.ShareAnchor(own, better.Profile!))
             _formerResidual = own.Residual;
+
+        // If this worker has rejected a peer's final model, it has measured that against an outlier. It then yields to that peer.
+        if (_owner == context.Id && why == Contribution.Outlier)
+            download.WithdrawRejection();
         _ownerVerdicts[_owner] = why;
         _owner = better.Peer.Id;
         _ownerVerdicts[better.Peer.Id] = Contribution.Merged;

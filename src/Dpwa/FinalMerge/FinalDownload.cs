@@ -22,6 +22,9 @@ internal sealed class FinalDownload(
     /// <summary>The final model that has turned out to be an outlier, if any.</summary>
     public FinalId Rejected { get; private set; }
 
+    /// <summary>Lets the <see cref="Rejected"/> model be judged again.</summary>
+    public void WithdrawRejection() => Rejected = default;
+
     /// <summary>Makes a final model the shared state. Returns false if it is rejected, lost, or out of reach.</summary>
     public async Task<bool> TryAsync(FinalModel final)
     {

@@ -69,8 +69,9 @@ internal sealed class TrainerWiring(WorkerParts worker)
         var members = new MergeMembers(heartbeats, request);
         var own = new OwnContribution(_parts.Replica, _parts.Policies, _model.Method.Residual);
         var judge = new ProfileJudge(context, members, _parts.Replica, _parts.Comparison, _parts.Decisions);
-        var average = new FinalAverage(context, _parts.Transport, heartbeats, members, _parts.Replica, _parts.Transfer, judge, own);
         var download = new FinalDownload(context, _parts.Transport, heartbeats, members, _parts.Transfer, _parts.Comparison);
+        var average = new FinalAverage(
+            context, _parts.Transport, heartbeats, members, _parts.Replica, _parts.Transfer, judge, own, download);
         var end = new EndProtocol(context, heartbeats, session.Watch, _parts.Ledgers, _model.Method, own, average, download, members);
         var report = new EndReport(context, heartbeats, _parts.Ledgers, _parts.Policies, worker.Loop, session.Data, end);
         return new WorkerState.Merging(end, report);
