@@ -27,6 +27,9 @@ internal sealed class BlockChange(SpareMemory spare)
 
     public bool HasAddition => _addition is not null;
 
+    /// <summary>Where a <see cref="VisitJob"/> has copied the addition to. Any change of the addition clears it.</summary>
+    public (long Number, int Offset) CopyOfAddition { get; set; }
+
     /// <summary>The memory of the updates, in either form.</summary>
     public int UpdateBytes => _chunks.Count * UpdateChunk.Bytes + (_factors?.Length ?? 0);
 
@@ -99,30 +102,31 @@ internal sealed class BlockChange(SpareMemory spare)
 
     /// <summary>Writes one update for each value that has any, with its index in the tensor. Returns their number.</summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    [SkipLocalsInit]
     public int CopyUpdatesTo(Span<IndexUpdate> updates)
     {
-        // Positions count from 1, so that 0 means none.
-        Span<short> positions = stackalloc short[Block.Count];
+        // A step waits for this, so the positions are not cleared. One counts only if the update that it leads to has its index.
+        Span<ushort> positions = stackalloc ushort[Block.Count];
         int count = 0;
         int first = Block.Start / Type.Size();
         foreach (UpdateChunk chunk in _chunks)
         {
-            for (int i = 0; i < chunk.Count; i++)
+            ReadOnlySpan<ushort> indices = chunk.Indices;
+            ReadOnlySpan<float> offsets = chunk.Offsets;
+            float scale = chunk.Scale;
+            for (int i = 0; i < indices.Length; i++)
             {
-                ref short position = ref positions[chunk.Indices[i]];
-                IndexUpdate earlier;
-                if (position == 0)
+                int index = first + indices[i];
+                int position = positions[indices[i]];
+                if (position < count && updates[position].Index == index)
                 {
-                    earlier = new IndexUpdate(first + chunk.Indices[i], Scale: 1, Offset: 0);
-                    count++;
-                    position = (short)count;
-                }
-                else
-                {
-                    earlier = updates[position - 1];
+                    IndexUpdate earlier = updates[position];
+                    updates[position] = new(index, scale * earlier.Scale, scale * earlier.Offset + offsets[i]);
+                    continue;
                 }
 
-                updates[position - 1] = new(earlier.Index, chunk.Scale * earlier.Scale, chunk.Scale * earlier.Offset + chunk.Offsets[i]);
+                positions[indices[i]] = (ushort)count;
+                updates[count++] = new(index, scale, offsets[i]);
             }
         }
 
@@ -203,9 +207,10 @@ internal sealed class BlockChange(SpareMemory spare)
         NarrowTypes.FromDoubles(x, Type, elements);
     }
 
-    /// <summary>Returns true if there was no addition yet. Its values are then undefined.</summary>
+    /// <summary>Precedes each change of the addition. Returns true if there was none yet, so that its values are undefined.</summary>
     private bool TryCreateAddition()
     {
+        CopyOfAddition = default;
         if (HasAddition)
             return false;
         int bytes = WeightBlock.MaxLength * DenseType.Size();

@@ -50,6 +50,12 @@ internal sealed class VisitJob : IDeviceJob
 
     private int _blockBufferUsed;
 
+    /// <summary>Whether neither the device nor a visit uses the job's buffers.</summary>
+    private bool _isFree;
+
+    /// <summary>The number of the last <see cref="CopyAdditionsAhead"/>; 0 once the job has begun.</summary>
+    private long _copyAhead;
+
     /// <summary>The place for the next updates.</summary>
     private (int Buffer, int Offset) _nextUpdate;
 
@@ -74,22 +80,31 @@ internal sealed class VisitJob : IDeviceJob
         WorkerContext context, WorkerPolicies policies, WeightSampler samples, IDeviceQueue device, MethodRunner runner)
     {
         var shared = new SharedState();
-        return [.. Enumerable.Range(0, JobCount).Select(index => new VisitJob(context, policies, samples, device, runner, shared, index))];
+        for (int index = 0; index < JobCount; index++)
+            shared.Jobs[index] = new VisitJob(context, policies, samples, device, runner, shared, index);
+        return [.. shared.Jobs];
+    }
+
+    public void Prepare()
+    {
+        using LockStripes.Scope all = _runner.LockStripes.EnterAll();
+        _isFree = true;
+        VisitJob next = _shared.Jobs[_shared.Turn];
+        if (next._isFree)
+            next.CopyAdditionsAhead();
     }
 
     public ReadOnlySpan<DeviceTransfer> Begin()
     {
         RequestBuffers();
-        _transfers.Clear();
-        _updates.Clear();
-        _changed.Clear();
-        _offsets.Clear();
-        _transfers.AddRange(_samplesBefore);
-        _blockBufferUsed = 0;
 
         // The other job's visits pause meanwhile, so the training thread does not compete with them for each stripe.
         using LockStripes.Scope all = _runner.LockStripes.EnterAll();
+        _isFree = false;
+        _shared.Turn = (_blockBuffer + 1) % JobCount;
+        ClearTransfers();
         HandOverChanges();
+        _copyAhead = 0;
         _transfers.AddRange(_updates);
         _transfers.AddRange(_samplesAfter);
         _blockBufferUsed = 2 * _samples.Bytes;
@@ -119,6 +134,30 @@ internal sealed class VisitJob : IDeviceJob
     }
 
     private Span<byte> BytesInBuffer(int block, int offset) => _device.Buffer(_blockBuffer).Slice(offset, _blocks[block].Length);
+
+    private void ClearTransfers()
+    {
+        _transfers.Clear();
+        _updates.Clear();
+        _changed.Clear();
+        _offsets.Clear();
+        _transfers.AddRange(_samplesBefore);
+        _blockBufferUsed = 0;
+    }
+
+    /// <summary>Copies the pulls of the last visits to where <see cref="Begin"/> will put them, which spares the step that time.</summary>
+    /// <remarks>They stay pending, so nothing is lost if they change, or if the job is dropped.</remarks>
+    private void CopyAdditionsAhead()
+    {
+        _copyAhead = ++_shared.CopiesAhead;
+        ClearTransfers();
+        for (int count = 0; count < _blocks.Length; count++)
+        {
+            int block = (_shared.Next + count) % _blocks.Length;
+            if (_pending[block] is { HasAddition: true, IsCrowded: false } change && HasRoomFor(_blocks[block]))
+                AppendAddition(block, change);
+        }
+    }
 
     /// <summary>Takes all changes that fit. The next job starts with the first block that is left, so that none starves.</summary>
     private void HandOverChanges()
@@ -177,14 +216,18 @@ internal sealed class VisitJob : IDeviceJob
 
         _changed.Add(block);
         if (change.HasAddition)
-        {
-            int offset = Append(piece.Tensor.Addition, piece, continues: true);
-            change.CopyAdditionTo(BytesInBuffer(block, offset));
-        }
-
+            AppendAddition(block, change);
         if (bytes > 0)
             AppendUpdates(piece, change);
         return true;
+    }
+
+    private void AppendAddition(int block, BlockChange change)
+    {
+        int offset = Append(_blocks[block].Tensor.Addition, _blocks[block], continues: true);
+        if (_copyAhead == 0 || change.CopyOfAddition != (_copyAhead, offset))
+            change.CopyAdditionTo(BytesInBuffer(block, offset));
+        change.CopyOfAddition = (_copyAhead, offset);
     }
 
     private void AppendUpdates(in Piece piece, BlockChange change)
@@ -232,6 +275,14 @@ internal sealed class VisitJob : IDeviceJob
     /// <summary>The state that the two jobs share.</summary>
     private sealed class SharedState
     {
+        public VisitJob[] Jobs { get; } = new VisitJob[JobCount];
+
+        /// <summary>The job that is expected to begin next.</summary>
+        public int Turn { get; set; }
+
+        /// <summary>The number of calls of <see cref="CopyAdditionsAhead"/>.</summary>
+        public long CopiesAhead { get; set; }
+
         /// <summary>The first block whose changes the last job has left.</summary>
         public int Next { get; set; }
 
