@@ -10,6 +10,9 @@
 #   cost         the time and memory that Dpwa adds to six typical jobs, and to one in C# with --dotnet
 #   learning     the loss of four workers with a GPT of 90 million weights, compared with one process and an all-reduce
 #
+# cost needs torchvision, transformers and peft for some jobs, and learning needs tokenizers and 40 GB on the GPU. The headers of
+# benchmarks/gpu/cost.py and learning.py explain their tables. TorchSharp needs PyTorch 2.10 to 2.12.
+#
 # Requires Linux, NumPy and PyTorch 2.6 or later. Without a wheel, it builds the package from ./python. With a wheel (which may also be the
 # first argument, without --wheel) and pytest, it needs neither .NET nor network access. With pytest-xdist, tests run in parallel.
 #
@@ -21,13 +24,13 @@ refuse() { echo "$1 See bash tests/gpu.sh --help." >&2; exit 2; }
 
 wheel=
 arguments=()
-[[ ${1-} != *.whl ]] || set -- --wheel "$@"
+[[ ${1-} != [!-]*.whl ]] || set -- --wheel "$@"
 while [ $# != 0 ]; do
   case $1 in
     --wheel) [ -f "${2-}" ] || refuse "--wheel needs a file, but '${2-}' is none."; wheel=$(realpath "$2"); shift ;;
     --dotnet) [ -d "${2-}" ] || refuse "--dotnet needs a folder, but '${2-}' is none."; arguments+=("--dotnet=$(realpath "$2")"); shift ;;
     tests | programs | torchsharp | cost | learning) arguments+=("$1") ;;
-    --help) sed -n '2,/^[^#]/s/^# \?//p' "$0"; exit ;;
+    -h | --help) sed -n '2,/^[^#]/s/^# \?//p' "$0"; exit ;;
     *) refuse "Unknown part or option '$1'." ;;
   esac
   shift
@@ -49,7 +52,7 @@ fi
 
 has_gpu='from tests.support import devices; import numpy, sys, torch; sys.exit(devices.NAME == "cpu" or not torch.cuda.is_available())'
 if ! (cd python && "$python" -c "$has_gpu"); then
-  echo "$python cannot import PyTorch or finds no GPU. Set PYTHON to another interpreter, or set DPWA_TEST_DEVICE=simulated." >&2
+  echo "$python finds no GPU, or fails for the reason above. Set PYTHON to another interpreter, or set DPWA_TEST_DEVICE=simulated." >&2
   exit 2
 fi
 

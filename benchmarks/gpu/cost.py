@@ -9,8 +9,8 @@ result is an upper bound for a worker with a GPU of its own.
 The step without Dpwa is measured before the join and after the end. If these two differ by more
 than the cost, the machine was not steady enough; pass more --seconds.
 
-All six jobs take about three minutes on an H200. The job full8b needs 110 GB on the GPU and 80 GB
-on the host. A job is skipped if it lacks memory on the GPU or a package. Without a real GPU, the
+The six jobs are sized for three minutes on an H200, with 110 GB on the GPU and 80 GB on the host
+for full8b. A job is skipped if it lacks memory on the GPU or a package. Without a real GPU, the
 jobs have toy sizes; DPWA_TEST_DEVICE=simulated chooses the simulated GPU. Requires Linux, PyTorch
 and the package dpwa, and for some jobs torchvision, or transformers and peft.
 """

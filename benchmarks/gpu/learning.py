@@ -17,8 +17,8 @@ of one worker. It is interpolated in the logarithm of the steps, and leaves out 
 Sending the weights once as float32 takes T steps.
 
 The workers have the GPU to themselves, so each gets a quarter of its speed. The other rows share
-it, and start during the final merge of the limited run. All six take about five minutes on an
-H200, and need 40 GB on it. Without a real GPU, the defaults are toy sizes;
+it, and start during the final merge of the limited run. All six are sized for five minutes and
+40 GB on an H200. Without a real GPU, the defaults are toy sizes;
 DPWA_TEST_DEVICE=simulated chooses the simulated GPU. Requires Linux, PyTorch, NumPy, tokenizers
 and the package dpwa.
 """

@@ -15,6 +15,7 @@ Nobody has adapted the recipes to N workers.
     sgd        the CNN with accumulation, also with the lower factor that Dpwa does not use
     sites      LoRA on sites with non-IID data, beside pooled training and FedAvg; three seeds
     speeds     sites with IID data and unequal speeds; three seeds
+    slow       ten recipes at T = 512; the mean of three seeds, and its standard error
     links      three recipes with both methods from T = 0 to 512, beside one machine
 
 --plot draws the tables "usual" and "links", if they are chosen, into docs/images.
@@ -121,7 +122,17 @@ def sgd(data: Path) -> Iterator[Row]:
         yield rate, *(cell(recipe, data, seeds=3) for recipe in columns)
 
 
-TABLES = {table.__name__: table for table in (usual, variants, teams, tuned, cautious, sgd)}
+def slow(data: Path) -> Iterator[Row]:
+    yield "Model", "Accumulation", "Rate", "Loss", "Accuracy"
+    for recipe in catalog.ON_SLOW_LINK:
+        results = results_of(recipe.but(link=512).under(DPWA), data, seeds=3)
+        losses = [one.loss for one in results]
+        loss = f"{statistics.mean(losses):.3f} ± {statistics.stdev(losses) / math.sqrt(3):.3f}"
+        accuracy = statistics.fmean(one.accuracy for one in results)
+        yield recipe.task, recipe.accumulation, recipe.rate, loss, f"{accuracy:.1%}"
+
+
+TABLES = {table.__name__: table for table in (usual, variants, teams, tuned, cautious, sgd, slow)}
 TABLES.update(slope=slope.table, sites=sites.table, speeds=sites.speeds_table)
 TABLES["links"] = links.table
 

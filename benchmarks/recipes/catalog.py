@@ -51,3 +51,15 @@ TUNED["Llama, 8 workers"] = TUNED["Llama"].but(workers=8)
 def without_accumulation(recipe: Recipe) -> Recipe:
     """Returns the recipe with a step for each batch."""
     return recipe.but(steps=recipe.steps * recipe.accumulation, accumulation=1)
+
+
+# Each kind at its best rate for one process, and at a cautious one.
+_LLAMA, _BERT = USUAL
+ON_SLOW_LINK = [
+    *(_LLAMA.but(rate=rate) for rate in (0.008, 0.001)),
+    *(TUNED["Llama"].but(rate=rate) for rate in (0.005, 0.0003)),
+    *(_BERT.but(rate=rate) for rate in (0.004, 0.001)),
+    *(without_accumulation(_BERT).but(rate=rate) for rate in (0.001, 0.0005)),
+    TUNED["transformer"].but(rate=0.0003),
+    TUNED["CNN"],
+]
