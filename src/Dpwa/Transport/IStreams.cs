@@ -72,6 +72,9 @@ internal interface INeighbors : ILinkSpeeds
     /// <summary>Queues a packet for one neighbor.</summary>
     void Send(ulong peer, ReadOnlySpan<byte> packet);
 
+    /// <summary>Whether a packet takes far longer than its link's rate explains, as in an outage.</summary>
+    bool IsStalled { get; }
+
     /// <summary>Returns the size of the next packet in bytes, given the expected time until the packet after that.</summary>
     double Budget(TimeSpan interval);
 

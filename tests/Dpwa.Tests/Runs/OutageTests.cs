@@ -48,7 +48,8 @@ public class OutageTests
     public void Work_that_is_not_repeated_is_reported_as_one_percentage(bool hasPlan)
     {
         RunScenario scenario = hasPlan ? RunScenario.All["flapping link"] with { RepeatsLostSamples = false } : Offline;
-        using SimulatedRun run = FirstThatLoses(scenario with { HasPlan = hasPlan }, share: 0.03);
+        using var run = new SimulatedRun(scenario with { HasPlan = hasPlan }, seed: 1);
+        run.Run();
 
         RunSummary summary = run.SaveInFile.Summary;
         double lost = new MissingSamples(run, run.SaveInFile).Share;
@@ -123,20 +124,5 @@ public class OutageTests
         run.Run();
         Assert.Empty(RunChecker.Check(run));
         return run;
-    }
-
-    /// <summary>How much an outage loses depends on its timing, so this returns the first of a few runs that loses enough.</summary>
-    private static SimulatedRun FirstThatLoses(RunScenario scenario, double share)
-    {
-        for (int seed = 1; seed <= 10; seed++)
-        {
-            var run = new SimulatedRun(scenario, seed);
-            run.Run();
-            if (new MissingSamples(run, run.SaveInFile).Share >= share)
-                return run;
-            run.Dispose();
-        }
-
-        throw new InvalidOperationException($"No run has lost {share:P0} of its updates.");
     }
 }

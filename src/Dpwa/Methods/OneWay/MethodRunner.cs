@@ -216,7 +216,9 @@ internal sealed class MethodRunner
             return;
         double budget = _publisher.Budget;
         _schedule.Begin(round, budget);
-        if (Workers > 1)
+
+        // The budget also falls in an outage, which says nothing about the link's speed.
+        if (Workers > 1 && Neighbors is { IsStalled: false })
             Budgeted?.Invoke(Workers * budget / _publisher.StepsInRound * _context.Options.ExchangeEvery / _elements);
         if (_policies.HasJumped)
             _filter.Suspect(ChangeFilter.Self);

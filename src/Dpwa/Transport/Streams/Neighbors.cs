@@ -112,6 +112,23 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
         }
     }
 
+    public bool IsStalled
+    {
+        get
+        {
+            lock (_lock)
+            {
+                foreach (Neighbor hop in FindOwnHops())
+                {
+                    if (hop.Outbox.IsOverdue(context.Now))
+                        return true;
+                }
+
+                return false;
+            }
+        }
+    }
+
     public bool IsSending(TimeSpan queuedAt)
     {
         lock (_lock)
