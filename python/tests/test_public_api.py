@@ -64,8 +64,8 @@ PARAMETERS = {
     "worker_info": "name config_file",
     "is_main_process": "",
     "main_process_first": "",
-    "simulate": "create_worker methods workers duration step_time speeds bandwidth latency message_loss outages pauses evaluate points seed "
-    "config",
+    "simulate": "create_worker methods workers duration step_time speeds bandwidth latency gpu message_loss outages pauses evaluate "
+    "points seed config",
 }
 
 
