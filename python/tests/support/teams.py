@@ -1,5 +1,9 @@
 """Workers in processes of their own, which run a function of the test."""
 
+# A spawned worker imports this module first, and needs the simulated GPU before PyTorch.
+from tests.support import devices
+
+# isort: split
 import multiprocessing
 import os
 import sys
@@ -9,7 +13,6 @@ from pathlib import Path
 
 import torch
 
-from tests.support import devices
 from tests.support.waiting import TIMEOUT
 
 # The test's own process has the engine's threads, so it cannot fork. A fork server saves time,
