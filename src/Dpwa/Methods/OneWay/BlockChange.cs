@@ -30,6 +30,9 @@ internal sealed class BlockChange(SpareMemory spare)
     /// <summary>Where a <see cref="VisitJob"/> has copied the addition to. Any change of the addition clears it.</summary>
     public (long Number, int Offset) CopyOfAddition { get; set; }
 
+    /// <summary>What <see cref="CopyUpdatesTo"/> writes, if that is known already. Any change clears it.</summary>
+    public ReadOnlyMemory<IndexUpdate> PackedUpdates { get; set; }
+
     /// <summary>The memory of the updates, in either form.</summary>
     public int UpdateBytes => _chunks.Count * UpdateChunk.Bytes + (_factors?.Length ?? 0);
 
@@ -69,6 +72,7 @@ internal sealed class BlockChange(SpareMemory spare)
     /// <summary>Appends updates.</summary>
     public void Update(ReadOnlySpan<int> indices, float scale, ReadOnlySpan<float> offsets)
     {
+        PackedUpdates = default;
         int done = 0;
         while (done < indices.Length)
         {
@@ -101,36 +105,12 @@ internal sealed class BlockChange(SpareMemory spare)
     }
 
     /// <summary>Writes one update for each value that has any, with its index in the tensor. Returns their number.</summary>
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    [SkipLocalsInit]
     public int CopyUpdatesTo(Span<IndexUpdate> updates)
     {
-        // A step waits for this, so the positions are not cleared. One counts only if the update that it leads to has its index.
-        Span<ushort> positions = stackalloc ushort[Block.Count];
-        int count = 0;
-        int first = Block.Start / Type.Size();
-        foreach (UpdateChunk chunk in _chunks)
-        {
-            ReadOnlySpan<ushort> indices = chunk.Indices;
-            ReadOnlySpan<float> offsets = chunk.Offsets;
-            float scale = chunk.Scale;
-            for (int i = 0; i < indices.Length; i++)
-            {
-                int index = first + indices[i];
-                int position = positions[indices[i]];
-                if (position < count && updates[position].Index == index)
-                {
-                    IndexUpdate earlier = updates[position];
-                    updates[position] = new(index, scale * earlier.Scale, scale * earlier.Offset + offsets[i]);
-                    continue;
-                }
-
-                positions[indices[i]] = (ushort)count;
-                updates[count++] = new(index, scale, offsets[i]);
-            }
-        }
-
-        return count;
+        if (PackedUpdates.IsEmpty)
+            return Pack(updates);
+        PackedUpdates.Span.CopyTo(updates);
+        return PackedUpdates.Length;
     }
 
     /// <summary>Writes the addition as elements of the block's type.</summary>
@@ -159,7 +139,18 @@ internal sealed class BlockChange(SpareMemory spare)
             spare.Additions.Push(_addition);
         _addition = null;
         _factors = null;
+        PackedUpdates = default;
         ReleaseChunks();
+    }
+
+    private int Pack(Span<IndexUpdate> updates)
+    {
+        Span<ushort> numbers = stackalloc ushort[Block.Count];
+        int first = Block.Start / Type.Size();
+        int count = 0;
+        foreach (UpdateChunk chunk in _chunks)
+            count = chunk.MergeInto(updates, count, numbers, first);
+        return count;
     }
 
     /// <summary>Returns the last chunk if it has room and the given scale, and otherwise appends an empty one.</summary>
@@ -211,6 +202,7 @@ internal sealed class BlockChange(SpareMemory spare)
     private bool TryCreateAddition()
     {
         CopyOfAddition = default;
+        PackedUpdates = default;
         if (HasAddition)
             return false;
         int bytes = WeightBlock.MaxLength * DenseType.Size();

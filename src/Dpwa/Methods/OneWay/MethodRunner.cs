@@ -106,6 +106,9 @@ internal sealed class MethodRunner
     /// <summary>The changes that the live model lacks, for a device's jobs.</summary>
     public PendingChanges Pending => _pending;
 
+    /// <summary>Prepares the pending updates for a device's jobs. It does nothing before the first job.</summary>
+    public UpdatePacker Packer { get; } = new();
+
     /// <inheritdoc cref="Publisher.Workers"/>
     public int Workers => _publisher.Workers;
 
@@ -198,6 +201,7 @@ internal sealed class MethodRunner
     public void Trim()
     {
         using LockStripes.Scope all = LockStripes.EnterAll();
+        Packer.Restart(bytes: 0);
         _pending.Trim();
     }
 
@@ -271,6 +275,7 @@ internal sealed class MethodRunner
             _pending.CompleteRead(block, copy);
             _pending[block]?.ApplyTo(copy);
             Visit(block, copy, isLive: false);
+            Packer.Pack(_pending[block]);
         }
     }
 
@@ -357,6 +362,7 @@ internal sealed class MethodRunner
                 else if (block.TimesUsual > 0)
                     reception = reception with { IsApplied = false, TimesUsual = Math.Max(reception.TimesUsual, block.TimesUsual) };
                 hasAnswered |= block.HasSent;
+                Packer.Pack(_pending[index]);
             }
         }
 

@@ -3,6 +3,7 @@ using System.Numerics.Tensors;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using Dpwa.Tensors;
+using Dpwa.Tensors.Staging;
 
 namespace Dpwa.Methods.OneWay;
 
@@ -31,6 +32,35 @@ internal sealed class UpdateChunk
         offsets[..count].CopyTo(_offsets[Count..]);
         Count += count;
         return count;
+    }
+
+    /// <summary>Adds the updates to a list that has at most one for each value. Returns the list's new length.</summary>
+    /// <param name="list">The memory of the list.</param>
+    /// <param name="length">Its length so far.</param>
+    /// <param name="numbers">For each value of the block, the number of its update in the list, from 1; 0 if it has none.</param>
+    /// <param name="first">The index of the block's first value in its tensor.</param>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public int MergeInto(Span<IndexUpdate> list, int length, Span<ushort> numbers, int first)
+    {
+        Span<ushort> indices = Indices;
+        Span<float> offsets = _offsets[..indices.Length];
+        float scale = Scale;
+        for (int i = 0; i < indices.Length; i++)
+        {
+            ref ushort number = ref numbers[indices[i]];
+            if (number == 0)
+            {
+                list[length++] = new(first + indices[i], scale, offsets[i]);
+                number = (ushort)length;
+            }
+            else
+            {
+                ref IndexUpdate earlier = ref list[number - 1];
+                earlier = new(earlier.Index, scale * earlier.Scale, scale * earlier.Offset + offsets[i]);
+            }
+        }
+
+        return length;
     }
 
     public void ApplyTo(Span<byte> elements, ElementType type)

@@ -170,11 +170,16 @@ internal sealed class VisitJob : IDeviceJob
             if (_pending[block] is not { } change)
                 continue;
             if (TryAdd(block, change))
+            {
                 _pending.HandOver(block);
-            else
-                left ??= block;
+                continue;
+            }
+
+            left ??= block;
+            change.PackedUpdates = default;
         }
 
+        _runner.Packer.Restart(_device.BufferBytes);
         _shared.Next = left ?? _shared.Next;
     }
 

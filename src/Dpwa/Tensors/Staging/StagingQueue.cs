@@ -4,9 +4,7 @@ namespace Dpwa.Tensors.Staging;
 internal interface IDeviceJob
 {
     /// <summary>Does in the background what can be done before <see cref="Begin"/>.</summary>
-    void Prepare()
-    {
-    }
+    void Prepare();
 
     /// <summary>Returns the transfers, when the training thread queues the job.</summary>
     ReadOnlySpan<DeviceTransfer> Begin();

@@ -65,9 +65,40 @@ public class PendingChangesTests
         PendingChanges pending = Create(ElementType.Float32);
         pending.Update(0, [3, 9], scale: 0.5f, [1, 2]);
         pending.Update(0, [9, 4], scale: 0.25f, [3, 4]);
-        var updates = new IndexUpdate[pending[0]!.MaxUpdates];
 
-        Assert.Equal([new(3, 0.5f, 1), new(9, 0.125f, 3.5f), new(4, 0.25f, 4)], updates[..pending[0]!.CopyUpdatesTo(updates)]);
+        Assert.Equal([new(3, 0.5f, 1), new(9, 0.125f, 3.5f), new(4, 0.25f, 4)], UpdatesOf(pending));
+    }
+
+    [Theory]
+    [InlineData(1 << 20, 40)]
+    [InlineData(3 * UpdateChunk.Capacity * IndexUpdate.Size, 3)]
+    [InlineData(0, 0)]
+    public void Packing_after_each_change_does_not_alter_what_a_device_gets(int bytes, int expectedPacks)
+    {
+        var random = new Random(1);
+        (PendingChanges packed, PendingChanges plain) = (Create(ElementType.Float32), Create(ElementType.Float32));
+        var packer = new UpdatePacker();
+        packer.Restart(bytes);
+        int packs = 0;
+        for (int turn = 0; turn < 40; turn++)
+        {
+            int[] indices = [random.Next(8), 8 + random.Next(8)];
+            float[] values = Draw(random, Length);
+            foreach (PendingChanges pending in new[] { packed, plain })
+            {
+                if (turn % 3 == 2)
+                    pending.Add<float>(0, values);
+                else
+                    pending.Update(0, indices, scale: 0.5f, values.AsSpan(0, indices.Length));
+            }
+
+            packer.Pack(packed[0]);
+
+            packs += packed[0]!.PackedUpdates.IsEmpty ? 0 : 1;
+            Assert.Equal(UpdatesOf(plain), UpdatesOf(packed));
+        }
+
+        Assert.Equal(expectedPacks, packs);
     }
 
     [Fact]
@@ -86,6 +117,12 @@ public class PendingChangesTests
 
     private static PendingChanges Create(ElementType type) =>
         new(new ParameterLayout([new("w", [Length], type, TensorRole.Parameter)]).Blocks, new(Count: 1, StripeBits: 0));
+
+    private static IndexUpdate[] UpdatesOf(PendingChanges pending)
+    {
+        var updates = new IndexUpdate[pending[0]!.MaxUpdates];
+        return updates[..pending[0]!.CopyUpdatesTo(updates)];
+    }
 
     private static float[] Draw(Random random, int count) => [.. Enumerable.Range(0, count).Select(_ => random.NextSingle() - 0.5f)];
 }
