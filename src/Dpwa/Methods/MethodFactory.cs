@@ -16,9 +16,6 @@ namespace Dpwa.Methods;
 /// <summary>Creates the method that the options name, and wires its parts.</summary>
 internal static class MethodFactory
 {
-    /// <summary>The size of a value in a message of sparse gossip, with its index.</summary>
-    private const double UsualBytesPerValue = 2;
-
     public static IMethod Create(MethodParts parts)
     {
         DpwaOptions options = parts.Context.Options;
@@ -70,7 +67,7 @@ internal static class MethodFactory
             LeadOfLink = () => scaling().Lead,
         };
         OneWayHost host = CreateOneWay(parts, method, MethodKind.Sparse);
-        host.Runner.Budgeted = bytesPerWeight => scaling().Link.Record(bytesPerWeight / UsualBytesPerValue);
+        host.Runner.Budgeted = bytesPerWeight => scaling().Link.Record(bytesPerWeight / SparseGossip.UsualBytesPerValue);
         return host;
     }
 

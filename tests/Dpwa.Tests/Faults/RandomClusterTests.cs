@@ -26,6 +26,7 @@ public class RandomClusterTests
     [Theory]
     [InlineData(2002669)]               // The saver's model had shrunk, so that all others looked huge.
     [InlineData(25)]                    // An outlier rejected the final model, and saved another after it had replaced its own.
+    [InlineData(919)]                   // With GoSGD, a worker's own last steps counted as its usual distance from the others.
     [InlineData(3001181)]               // An outlier saves its own model too.
     public void Seeds_that_have_failed_with_their_ping_pass(int seed) => AssertRight(Sweep.FirstFailure(seed, seeds: 1, hasFaults: true));
 

@@ -489,7 +489,14 @@ internal sealed class MethodRunner
     {
         try
         {
-            return _method.Receive(peer, block, message);
+            if (_sharesAnchor)
+                return _method.Receive(peer, block, message);
+
+            Span<float> before = stackalloc float[block.Length];
+            block.Anchor.CopyTo(before);
+            bool isValid = _method.Receive(peer, block, message);
+            _cycles.RecordMessage(block, before);
+            return isValid;
         }
         catch (Exception e)
         {

@@ -1,3 +1,4 @@
+using System.Numerics.Tensors;
 using Dpwa.Replication;
 using Dpwa.Tensors;
 
@@ -17,6 +18,9 @@ internal sealed class VisitCycles(Replica replica, ChangeFilter filter)
     /// <summary>The squared norms of each block's residual and anchor at its last visit without an outlier.</summary>
     private readonly (float Residual, float Anchor)[] _squared = new (float, float)[replica.Layout.Blocks.Length];
 
+    /// <summary>Without a shared anchor, the squared change of each block by its last message.</summary>
+    private readonly float[] _squaredByPeers = new float[replica.Layout.Blocks.Length];
+
     private int _visitsInCycle;
     private int _messagesInCycle;
 
@@ -25,6 +29,11 @@ internal sealed class VisitCycles(Replica replica, ChangeFilter filter)
 
     /// <summary>Records the norms of a block that is being visited. The caller has locked its stripe.</summary>
     public void Record(WeightBlock block) => _squared[block.Index] = (block.Norms.Residual.Squared, block.Norms.Anchor.Squared);
+
+    /// <summary>Records how far a message has moved a block's anchor, if each worker has its own. The caller has locked the stripe.</summary>
+    /// <remarks>A residual then has only this worker's last steps, which say little about its distance from the others.</remarks>
+    public void RecordMessage(WeightBlock block, ReadOnlySpan<float> anchorBefore) =>
+        _squaredByPeers[block.Index] = float.Pow(TensorPrimitives.Distance(anchorBefore, block.Anchor), 2);
 
     /// <summary>Counts the visits of a round of this worker.</summary>
     public void CountVisits(int count)
@@ -50,12 +59,12 @@ internal sealed class VisitCycles(Replica replica, ChangeFilter filter)
 
     private void EndCycle()
     {
-        double residual = 0;
+        double distance = 0;
         double residualOfParameters = 0;
         double size = 0;
         for (int block = 0; block < _blocks.Length; block++)
         {
-            residual += _squared[block].Residual;
+            distance += Math.Max(_squared[block].Residual, _squaredByPeers[block]);
             size += _squared[block].Anchor;
             if (_blocks[block].Tensor.Role == TensorRole.Parameter)
                 residualOfParameters += _squared[block].Residual;
@@ -65,7 +74,7 @@ internal sealed class VisitCycles(Replica replica, ChangeFilter filter)
         _visitsInCycle = 0;
         TypicalResidual = (float)Math.Sqrt(residualOfParameters / replica.Layout.Elements);
         filter.EndCycle(TypicalResidual);
-        if (residual > 0)
-            replica.RecordDistance(residual, size);
+        if (distance > 0)
+            replica.RecordDistance(distance, size);
     }
 }

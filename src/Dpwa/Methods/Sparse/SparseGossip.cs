@@ -25,6 +25,9 @@ namespace Dpwa.Methods.Sparse;
 [SkipLocalsInit]
 internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = null) : OneWayMethod
 {
+    /// <summary>The size of a value in a message, with its index.</summary>
+    public const float UsualBytesPerValue = 2;
+
     /// <summary>Above this number of weights, visits and their queued updates take much of a machine, so they are rarer.</summary>
     private const long LargeModel = 250_000_000;
 
@@ -89,7 +92,8 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
 
     private float Beta1Phase => (float)(beta1Phase?.Invoke() ?? 0);
 
-    public override void Reset(int blocks) => _blocks = [.. Enumerable.Repeat(new BlockState { BytesPerValue = 2 }, blocks)];
+    public override void Reset(int blocks) =>
+        _blocks = [.. Enumerable.Repeat(new BlockState { BytesPerValue = UsualBytesPerValue }, blocks)];
 
     public override void Visit(WeightBlock block, ReadOnlySpan<float> weights)
     {
