@@ -5,9 +5,9 @@
 
 Two workers have GPT-2's 498 MB of weights, or the 168 MB of a LoRA for Llama 8B in 448 tensors, and
 use the default configuration. Each step runs one kernel that only consumes time, and adds noise to
-1/16 of the weights. The loop either reads its loss after every step, as most loops do, or never
-synchronizes with the GPU. The table shows the worse of the two workers, measured in the second half
-of training.
+1/16 of the weights. The loop reads its loss before each update, as the Trainer does, or after it, or
+never. Only in the first case is the GPU idle while Dpwa runs on the training thread. The table
+shows the worse of the two workers, measured in the second half of training.
 
 The simulated GPU (in python/tests/support) copies with the CPU on the training thread. That time
 is not attributed to Dpwa, but it takes a core away from the engine's threads, so use an idle
@@ -45,18 +45,19 @@ MODELS = {"gpt2": GPT2, "lora": LORA}
 PARTS = 16
 FEWEST_STEPS = 48
 
-#: the staging, whether the loop reads its loss, and the configuration
+#: the staging, when the loop reads its loss, and the configuration
 WAYS = [
-    ("synchronous", True, "policies: {async_staging: false}\n"),
-    ("asynchronous", True, ""),
-    ("asynchronous", False, ""),
+    ("synchronous", "after", "policies: {async_staging: false}\n"),
+    ("asynchronous", "before", ""),
+    ("asynchronous", "after", ""),
+    ("asynchronous", "never", ""),
 ]
 
 
 COLUMNS = [
     "kernel",
     "staging",
-    "loop",
+    "reads its loss",
     "step",
     "waits per step",
     "training thread",
@@ -143,7 +144,7 @@ def train(
     model: str,
     seconds: float,
     steps: int,
-    reads_loss: bool,
+    reads_loss: str,
 ) -> Measurements:
     gpu = open_gpu(device, index)
     import torch
@@ -175,10 +176,12 @@ def train(
             changed = parts[step % PARTS]
             torch._foreach_add_(changed, [noise[step : step + len(part)] for part in changed])
             loss = net[1].detach()[0, 0].clone()
+            if reads_loss == "before":
+                loss.item()
             before = clocks(gpu)
             dpwa.step(loss)
             rows.append(clocks_since(gpu, before))
-            if reads_loss:
+            if reads_loss == "after":
                 loss.item()
 
         total = clocks_since(gpu, first)
@@ -246,7 +249,7 @@ def run_pair(function: Callable[..., T], settings: str, *arguments: object) -> t
 
 
 def measure(
-    device: str, model: str, settings: str, seconds: float, steps: int, reads_loss: bool
+    device: str, model: str, settings: str, seconds: float, steps: int, reads_loss: str
 ) -> Measurements:
     """Returns the worse of the two workers' values for each measurement."""
     first, second = run_pair(train, settings, device, model, seconds, steps, reads_loss)
@@ -307,8 +310,8 @@ def main() -> None:
         steps = max(FEWEST_STEPS, round(options.seconds / seconds))
         for staging, reads_loss, settings in WAYS:
             result = measure(options.device, options.model, settings, seconds, steps, reads_loss)
-            loop = "reads its loss" if reads_loss else "never waits"
-            print_row([f"{milliseconds:.0f} ms", staging, loop, *format_cells(result, seconds)])
+            cells = format_cells(result, seconds)
+            print_row([f"{milliseconds:.0f} ms", staging, reads_loss, *cells])
 
 
 if __name__ == "__main__":

@@ -51,6 +51,11 @@ COLUMNS = [
     "end",
 ]
 
+LEGEND = (
+    "The step without Dpwa is measured before the join and after the end. The cost is how much "
+    "longer it is with Dpwa, ± the standard error. The goal is at most 2 %."
+)
+
 #: the approximate gigabytes on the GPU, for both workers
 GPU_MEMORY = {
     "gpt124m": 16,
@@ -89,7 +94,7 @@ def format_cells(result: dict[str, Any]) -> list[str]:
         f"{1000 * mean(with_dpwa):.1f} ms",
         f"{100 * cost:+.1f} ± {100 * error:.1f} %",
         f"{optimizer_ms[0]:.1f}, {optimizer_ms[1]:.1f} ms",
-        f"{busy_cores(with_dpwa) - busy_cores(alone):.1f}",
+        f"{max(0.0, busy_cores(with_dpwa) - busy_cores(alone)):.1f}",
         f"{result['decisions']['stepsPerVisit']:.1f}",
         f"{result['bytes_per_step'] / 1e6:.2f} MB",
         f"{result['host_bytes'] / 1e6:,.0f} MB",
@@ -163,7 +168,7 @@ def parse_options() -> argparse.Namespace:
 def main() -> None:
     options = parse_options()
     cores = max(1, min(options.cores, len(os.sched_getaffinity(0)) // 2))
-    print(f"{device.describe()}, {cores} cores for each worker. ± is the standard error.\n")
+    print(f"{device.describe()}, cores for each worker: {cores}.\n\n{LEGEND}\n")
     notes = []
     runs = {}
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:

@@ -31,6 +31,11 @@ COLUMNS = [
     "factor of the rate",
 ]
 
+LEGEND = (
+    "The rows limited and unlimited have four workers with Dpwa. The rows quarter, half and all "
+    "have one process with that share of the samples. Uploading the weights once takes T steps."
+)
+
 #: the steps of the rows with one process, as multiples of one worker's steps
 BASELINES = {"quarter": 1, "half": 2, "all": 4}
 
@@ -58,6 +63,7 @@ class Report:
         self._warnings: list[str] = []
         self._failures: list[str] = []
         print(f"{self._weights / 1e6:.1f} M weights; the limit is {max_upload:g} Mbit/s.\n")
+        print(f"{LEGEND}\n")
         print_head(COLUMNS)
 
     def add(self, row: str, run: Run) -> None:
