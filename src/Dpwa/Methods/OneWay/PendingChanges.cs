@@ -80,6 +80,8 @@ internal sealed class PendingChanges(Piece[] blocks, StripeMap stripes)
     /// <summary>Frees the spare memory, for the residual at the end of a run. The caller holds the locks of all stripes.</summary>
     public void Trim()
     {
+        foreach (BlockChange? change in _changes)
+            change?.PackedUpdates = default;
         foreach (SpareMemory spare in _spare)
         {
             spare.Chunks.Clear();

@@ -1,4 +1,5 @@
 using System.Numerics.Tensors;
+using Dpwa.Policies;
 using Dpwa.Replication;
 using Dpwa.Tensors;
 
@@ -12,6 +13,12 @@ internal sealed class VisitCycles(Replica replica, ChangeFilter filter)
 {
     /// <summary>The peers' cycles of visits after which the filter moves on without one of this worker, which may have paused.</summary>
     private const int MaxPeerCycles = 3;
+
+    /// <summary>The largest usual distance, relative to the norm, that messages can establish. A far model thus stays unusual.</summary>
+    private const double MaxDistanceByPeers = 0.5 / OutlierFilter.ManyTimesUsual;
+
+    /// <summary>The share of a message's squared change that still counts after a cycle.</summary>
+    private const float Decay = 0.9f;
 
     private readonly Piece[] _blocks = replica.Layout.Blocks;
 
@@ -59,12 +66,12 @@ internal sealed class VisitCycles(Replica replica, ChangeFilter filter)
 
     private void EndCycle()
     {
-        double distance = 0;
+        double residual = 0;
         double residualOfParameters = 0;
         double size = 0;
         for (int block = 0; block < _blocks.Length; block++)
         {
-            distance += Math.Max(_squared[block].Residual, _squaredByPeers[block]);
+            residual += _squared[block].Residual;
             size += _squared[block].Anchor;
             if (_blocks[block].Tensor.Role == TensorRole.Parameter)
                 residualOfParameters += _squared[block].Residual;
@@ -74,6 +81,10 @@ internal sealed class VisitCycles(Replica replica, ChangeFilter filter)
         _visitsInCycle = 0;
         TypicalResidual = (float)Math.Sqrt(residualOfParameters / replica.Layout.Elements);
         filter.EndCycle(TypicalResidual);
+
+        double byPeers = double.MinNumber(TensorPrimitives.Sum(_squaredByPeers), MaxDistanceByPeers * MaxDistanceByPeers * size);
+        TensorPrimitives.Multiply(_squaredByPeers, Decay, _squaredByPeers);
+        double distance = Math.Max(residual, byPeers);
         if (distance > 0)
             replica.RecordDistance(distance, size);
     }
