@@ -7,7 +7,7 @@
 #   tests        dpwa selftest, the adapter, nine training setups, resuming in the installed frameworks, and islands (with two GPUs)
 #   programs     programs that use CUDA graphs, streams, mixed precision and more, each compared with itself alone
 #   torchsharp   training in C#; needs --dotnet with the folder that tests/gpu/torchsharp.sh describes
-#   cost         the time and memory that Dpwa adds to six typical jobs, and to one in C# with --dotnet
+#   cost         the time and memory that Dpwa adds to five typical jobs, and to one in C# with --dotnet
 #   learning     the loss of four workers with a GPT of 90 million weights, compared with one process and an all-reduce
 #
 # cost needs torchvision, transformers and peft for some jobs, and learning needs tokenizers and 40 GB on the GPU. The headers of

@@ -9,10 +9,11 @@ result is an upper bound for a worker with a GPU of its own.
 The step without Dpwa is measured before the join and after the end. If these two differ by more
 than the cost, the machine was not steady enough; pass more --seconds.
 
-The six jobs are sized for three minutes on an H200, with 110 GB on the GPU and 80 GB on the host
-for full8b. A job is skipped if it lacks memory on the GPU or a package. Without a real GPU, the
-jobs have toy sizes; DPWA_TEST_DEVICE=simulated chooses the simulated GPU. Requires Linux, PyTorch
-and the package dpwa, and for some jobs torchvision, or transformers and peft.
+The five usual jobs take three minutes on an H200. The job full8b runs only if you name it, because
+it takes several more, with 110 GB on the GPU and 80 GB on the host. A job is skipped if it lacks
+memory on the GPU or a package. Without a real GPU, the jobs have toy sizes;
+DPWA_TEST_DEVICE=simulated chooses the simulated GPU. Requires Linux, PyTorch and the package dpwa,
+and for some jobs torchvision, or transformers and peft.
 """
 
 from __future__ import annotations
@@ -65,6 +66,8 @@ GPU_MEMORY = {
     "lora8b": 48,
     "full8b": 110,
 }
+
+USUAL_JOBS = [name for name in JOBS if name != "full8b"]
 
 #: the measurements of each step
 Steps = list[dict[str, float]]
@@ -158,7 +161,7 @@ def parse_options() -> argparse.Namespace:
         help="the duration of the measured steps, both with and without Dpwa",
     )
     parser.add_argument("--cores", type=int, default=4, help="the cores of each worker")
-    parser.add_argument("--timeout", type=float, default=240, help="the seconds for each job")
+    parser.add_argument("--timeout", type=float, default=600, help="the seconds for each job")
     options = parser.parse_args()
     if unknown := set(options.jobs) - set(JOBS):
         parser.error(f"unknown job {unknown.pop()}; choose from {', '.join(JOBS)}")
@@ -172,7 +175,7 @@ def main() -> None:
     notes = []
     runs = {}
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
-        for name in dict.fromkeys(options.jobs or JOBS):
+        for name in dict.fromkeys(options.jobs or USUAL_JOBS):
             if obstacle := find_obstacle(name):
                 notes.append(f"- skipped {name} ({obstacle})")
                 continue

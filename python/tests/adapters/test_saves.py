@@ -123,6 +123,10 @@ def test_a_restore_between_forward_and_backward_does_not_break_the_training(exit
 
 
 def test_a_compiled_function_may_call_state_dict(exit_stack):
+    try:
+        torch.compile(Average().update, backend="eager", fullgraph=True)(create_net())
+    except torch._dynamo.exc.Unsupported:
+        pytest.skip("this PyTorch cannot compile state_dict(), even without Dpwa")
     program = Program(exit_stack)
     average = Average()
     torch.compile(average.update, backend="eager", fullgraph=True)(program.net)
