@@ -5,8 +5,8 @@
 
 Two workers have GPT-2's 498 MB of weights, or the 168 MB of a LoRA for Llama 8B in 448 tensors, and
 use the default configuration. Each step runs one kernel that only consumes time, and adds noise to
-1/16 of the weights. The loop reads its loss before each update, as the Trainer does, or after it, or
-never. Only in the first case is the GPU idle while Dpwa runs on the training thread. The table
+1/16 of the weights. The loop reads its loss before each update, as the Trainer does, or after it,
+or never. Only in the first case is the GPU idle while Dpwa runs on the training thread. The table
 shows the worse of the two workers, measured in the second half of training.
 
 The simulated GPU (in python/tests/support) copies with the CPU on the training thread. That time

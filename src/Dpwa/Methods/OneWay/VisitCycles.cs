@@ -37,7 +37,7 @@ internal sealed class VisitCycles(Replica replica, ChangeFilter filter)
     /// <summary>Records the norms of a block that is being visited. The caller has locked its stripe.</summary>
     public void Record(WeightBlock block) => _squared[block.Index] = (block.Norms.Residual.Squared, block.Norms.Anchor.Squared);
 
-    /// <summary>Records how far a message has moved a block's anchor, if each worker has its own. The caller has locked the stripe.</summary>
+    /// <summary>Records how far a message has moved an anchor that is not shared. The caller has locked the block's stripe.</summary>
     /// <remarks>A residual then has only this worker's last steps, which say little about its distance from the others.</remarks>
     public void RecordMessage(WeightBlock block, ReadOnlySpan<float> anchorBefore) =>
         _squaredByPeers[block.Index] = float.Pow(TensorPrimitives.Distance(anchorBefore, block.Anchor), 2);
