@@ -49,6 +49,9 @@ internal sealed class OutlierFilter
     /// <summary>The ratio to the other model's norm above which a model is huge.</summary>
     public const double ManyTimesNorm = 3;
 
+    /// <summary>The distance, relative to the norm, above which a model is far, if all workers begin with the same one.</summary>
+    public const double FarInNorms = 0.5;
+
     /// <summary>The ratio to the usual distance up to which a change of the model is small.</summary>
     private const double FewTimesUsual = 3;
 
@@ -88,7 +91,7 @@ internal sealed class OutlierFilter
 
         // Independently initialized models are √2 norms apart. Without state transfer, late joiners must be allowed to
         // average.
-        double farInNorms = options.Bootstrap == BootstrapSource.None ? 2 : 0.5;
+        double farInNorms = options.Bootstrap == BootstrapSource.None ? 2 : FarInNorms;
         _farSquared = farInNorms * farInNorms;
         _roundingSquared = Math.Pow(layout.Tensors.Max(tensor => tensor.Type.Epsilon()), 2);
     }

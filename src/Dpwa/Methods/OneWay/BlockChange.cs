@@ -30,7 +30,7 @@ internal sealed class BlockChange(SpareMemory spare)
     /// <summary>Where a <see cref="VisitJob"/> has copied the addition to. Any change of the addition clears it.</summary>
     public (long Number, int Offset) CopyOfAddition { get; set; }
 
-    /// <summary>What <see cref="CopyUpdatesTo"/> writes, if that is known already. Any change clears it.</summary>
+    /// <summary>The updates in the form that a device takes; empty unless they were packed after the last change.</summary>
     public ReadOnlyMemory<IndexUpdate> PackedUpdates { get; set; }
 
     /// <summary>The memory of the updates, in either form.</summary>

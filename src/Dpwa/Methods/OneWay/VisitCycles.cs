@@ -15,7 +15,7 @@ internal sealed class VisitCycles(Replica replica, ChangeFilter filter)
     private const int MaxPeerCycles = 3;
 
     /// <summary>The largest usual distance, relative to the norm, that messages can establish. A far model thus stays unusual.</summary>
-    private const double MaxDistanceByPeers = 0.5 / OutlierFilter.ManyTimesUsual;
+    private const double MaxDistanceByPeers = OutlierFilter.FarInNorms / OutlierFilter.ManyTimesUsual;
 
     /// <summary>The share of a message's squared change that still counts after a cycle.</summary>
     private const float Decay = 0.9f;
