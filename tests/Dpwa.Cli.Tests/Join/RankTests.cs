@@ -158,9 +158,12 @@ public sealed class RankTests : VirtualRunTest, IDisposable
         Assert.Empty(relay.Relays);
     }
 
-    [Fact]
-    public void A_machine_waits_while_the_relay_loads_the_model_and_says_so_once()
+    [Theory]
+    [InlineData(600)]
+    [InlineData(0)]
+    public void A_machine_waits_while_the_relay_loads_the_model_and_says_so_once(int waitSeconds)
     {
+        _first.Wait = TimeSpan.FromSeconds(waitSeconds);
         var loadTime = TimeSpan.FromMinutes(2);
         int loads = 0;
         StartRelay(load: relay =>

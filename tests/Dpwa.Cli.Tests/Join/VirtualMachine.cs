@@ -7,6 +7,9 @@ namespace Dpwa.Cli.Tests.Join;
 /// <remarks>Its store is never disposed, because the cancelled renewals would leave the thread of the simulation.</remarks>
 internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, WorkerAddress rendezvous)
 {
+    /// <summary>The value of --wait.</summary>
+    public TimeSpan? Wait { get; set; }
+
     public VirtualHost Host => host;
 
     /// <summary>The messages for the user.</summary>
@@ -20,7 +23,7 @@ internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, Work
     /// <param name="renewalsFail">true to renew the lease in the name of another cluster, which the run rejects.</param>
     public async Task<int> JoinAsync(bool renewalsFail)
     {
-        var search = new RankSearch(Contacts, wait: null, Messages.Add);
+        var search = new RankSearch(Contacts, Wait, Messages.Add);
         LeaseKeeper = new(renewalsFail ? ContactsOf("another") : Contacts);
         LeaseKeeper.Add(await search.AcquireAsync(earlier: null, wanted: null));
         await Gathering.WaitAsync(LeaseKeeper, options.Discovery!.Gossip!.Value, wait: null, search.IsGathering, Messages.Add, default);

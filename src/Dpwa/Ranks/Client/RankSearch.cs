@@ -145,7 +145,9 @@ internal sealed class RankSearch(RankContacts contacts, TimeSpan? wait, Action<s
             RankReply[] replies = await contacts.ProbeAsync(contacts.All);
             if (replies.FirstOrDefault(reply => reply.Failure.CloseReason == CloseReason.Loading) is { } loading)
             {
-                ReportWait(loading);
+                // The relay has been reached, so the time limit does not apply.
+                if (_reportedCauses.Add(CloseReason.Loading))
+                    say($"Waiting for the run: {RankContacts.Explain(loading)}");
                 continue;
             }
 
