@@ -164,7 +164,8 @@ typedef struct dpwa_range {
  *   same until dpwa_close returns, even if you temporarily set buffer_bytes to 0.
  * - DPWA_QUEUE (only if there are buffers): queue the actions in order after the step, without waiting, and call
  *   dpwa_arrived from another thread when they complete. All reads use the same buffer. It may also hold the additions,
- *   so copy those to the device before any read reaches the host. Alternatively, answer DPWA_REFUSED and queue nothing.
+ *   where later reads go, so copy those to the device before any read reaches the host.
+ *   Alternatively, answer DPWA_REFUSED and queue nothing.
  *   Stay at most one step ahead of the device: wait for the last ticket before you call the library. If wants_buffers
  *   has risen, as it does in a worker that is slower than its peers, you may add buffers here.
  * - DPWA_REPAIR: the tensors were restored after a NaN or an infinity. Reset the optimizer if its state is not finite.

@@ -35,8 +35,12 @@ MUTANTS = {
     ),
     "the engine gets a read before it has arrived": ("event.synchronize()", "pass"),
     "a correction overwrites the last one before it is added": (
-        "self._to_device.wait_event(self._correction_used)",
-        "pass",
+        "is_free=self._correction_used",
+        "is_free=torch.cuda.Event()",
+    ),
+    "an addition overwrites the last read before it is sent": (
+        "is_free=self._read_sent",
+        "is_free=torch.cuda.Event()",
     ),
     "a correction is added before it has arrived": (
         "torch.cuda.current_stream().wait_stream(self._to_device)",
@@ -70,17 +74,20 @@ def run_steps(module):
 
     staging = module.AsyncStaging([torch.float32] * 2, arrived)
     torch.cuda.synchronize()
-    staging.offer([weight, variance], count=4)
+    staging.offer([weight, variance], count=6)
     hosts = [host.view(torch.float32) for host in staging._hosts]
     staging._arrivals.expect(types.SimpleNamespace(synchronize=both_queued.wait), ticket=0)
     try:
         for ticket in (1, 2):
             weight.add_(1)
-            hosts[ticket + 1][:4] = torch.tensor([10.0, 20, -0.25, -5])
+            hosts[ticket - 1][1:3] = torch.tensor([10.0, 20])
+            hosts[ticket + 1][0] = -0.25
+            hosts[ticket + 3][0] = -5
             ranges = [
                 Range(0, 0, 4, READ, ticket - 1, 0),
-                Range(0, 0, 8, ADD, ticket + 1, 0),
-                Range(1, 0, 8, ADD_TO_VARIANCE, ticket + 1, 8),
+                Range(0, 0, 8, ADD, ticket - 1, 4),
+                Range(1, 0, 4, ADD_TO_VARIANCE, ticket + 1, 0),
+                Range(1, 4, 4, ADD_TO_VARIANCE, ticket + 3, 0),
                 Range(0, 0, 12, READ, ticket - 1, 4),
             ]
             staging.queue({0: weight, 1: variance}, ranges, ticket)
@@ -119,13 +126,13 @@ class TestStreams:
         GPU.work(0.05)
         before = GPU.synchronizations
         for ticket, dense, sparse in (1, 0, 1), (2, 2, 3):
-            hosts[dense][:3] = torch.tensor([1.0, 2, 3])
+            hosts[dense][1:4] = torch.tensor([1.0, 2, 3])
             staging._hosts[sparse][:24] = torch.tensor(
                 list(struct.pack("iffiff", 3, 0.5, 10, 0, 0.25, 20))
             )
             ranges = [
                 Range(0, 4, 4, READ, dense, 0),
-                Range(0, 4, 12, ADD, dense, 0),
+                Range(0, 4, 12, ADD, dense, 4),
                 Range(0, 4, 24, UPDATE, sparse, 0),
                 Range(0, 0, 24, READ, dense, 4),
             ]

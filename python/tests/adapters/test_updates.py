@@ -6,7 +6,7 @@ import pytest
 import torch
 
 from dpwa._adapters.shards import Shard
-from dpwa._adapters.updates import Update, apply_updates
+from dpwa._adapters.updates import BATCH_ELEMENTS, MAX_SMALL_ELEMENTS, Update, apply_updates
 from tests.support.adapters import DTYPES
 from tests.support.devices import DEVICE, GPU
 
@@ -86,3 +86,25 @@ def test_updates_work_in_deterministic_mode_and_leave_it_on(exit_stack):
     apply([Update(Shard(tensor, 0, True), 0, entries)])
     assert torch.are_deterministic_algorithms_enabled()
     assert_equal(expected, tensor)
+
+
+def test_a_small_tensor_keeps_all_of_its_updates_from_one_step():
+    tensor = torch.ones(4, device=DEVICE)
+    other = torch.ones(4, device=DEVICE)
+    entry = torch.tensor([[0.0, 2, 3]]).view(torch.int32)
+    places = (tensor, 3), (other, 1), (tensor, 0)
+    apply([Update(Shard(one, 0, True), start, entry) for one, start in places])
+    assert (tensor.tolist(), other.tolist()) == ([5, 1, 1, 5], [1, 5, 1, 1])
+
+
+def test_many_small_tensors_are_copied_a_batch_at_a_time():
+    sizes = [MAX_SMALL_ELEMENTS + 1] + [MAX_SMALL_ELEMENTS] * 40
+    tensors = [torch.ones(size, device=DEVICE) for size in sizes]
+    entry = torch.tensor([[0.0, 2, 3]]).view(torch.int32)
+    if GPU:
+        torch.cuda.reset_peak_memory_stats()
+    apply([Update(Shard(tensor, 0, True), number, entry) for number, tensor in enumerate(tensors)])
+    if GPU:
+        assert GPU.peak_device_bytes - GPU.device_bytes < 1.1 * 4 * BATCH_ELEMENTS
+    for number, tensor in enumerate(tensors):
+        assert (tensor[number].item(), tensor.sum().item()) == (5, len(tensor) + 4)

@@ -4,6 +4,9 @@ A read is gathered on the training stream, so that it sees the model between two
 copied to the host on a side stream. A correction is copied to the device on another side stream,
 and is then applied on the training stream. It is either added to whole ranges, or updates single
 elements. The engine decides which ranges go into which buffer; see ``dpwa_staging`` in dpwa.h.
+
+The device has two buffers. One mirrors the host buffer of the reads, which may first bring the
+additions, and one takes the other corrections. So both can arrive while the step still runs.
 """
 
 from __future__ import annotations
@@ -14,8 +17,8 @@ import math
 import queue
 import threading
 import weakref
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Callable
+from collections.abc import Mapping, Sequence
+from typing import Any, Callable, NamedTuple
 
 import torch
 import torch.distributed as dist
@@ -44,6 +47,15 @@ class _State(enum.Enum):
     UNALLOCATED = enum.auto()  #: the model has not been found on a CUDA device yet
     READY = enum.auto()
     CLOSED = enum.auto()  #: the buffers have been freed, or cannot be had
+
+
+class _Job(NamedTuple):
+    """What the transfers of one step have in common."""
+
+    shards: dict[int, Shard]
+    ticket: int
+    read_buffer: int  #: the host buffer that the reads go to
+    is_sharded: bool  #: whether the ranks of an island each read a part
 
 
 class AsyncStaging:
@@ -137,15 +149,21 @@ class AsyncStaging:
 
         shards = {index: shard_of(tensor, self._is_leader) for index, tensor in tensors.items()}
         reads = [one for one in ranges if one.action == READ]
-        is_sharded = self._is_island and any(is_distributed(tensors[one.tensor]) for one in reads)
+        job = _Job(
+            shards,
+            ticket,
+            read_buffer=reads[0].buffer if reads else 0,
+            is_sharded=self._is_island
+            and any(is_distributed(tensors[one.tensor]) for one in reads),
+        )
         with torch.cuda.device(self._device):
-            read = self._begin_read(reads, is_sharded)
-            self._queue_in_order(ranges, shards, ticket)
-            if is_sharded:
-                dist.reduce(read, 0)  # each byte is 0 in all ranks but one
+            torch.cuda.current_stream().wait_event(self._read_sent)
+            self._queue_in_order(ranges, job)
+            read = self._read.memory[: _span_of(reads).stop]
+            if job.is_sharded:
+                dist.reduce(read, 0)  # each byte of a read is 0 in all ranks but one
             if self._is_leader:
-                buffer = reads[0].buffer if reads else 0
-                self._send(read, self._hosts[buffer], ticket)
+                self._send(read, self._hosts[job.read_buffer], ticket)
         self._last_ticket = ticket
         return True
 
@@ -210,32 +228,21 @@ class AsyncStaging:
         self._device = device
         self._state = _State.READY
 
-    def _queue_in_order(
-        self, ranges: Sequence[Range], shards: dict[int, Shard], ticket: int
-    ) -> None:
+    def _queue_in_order(self, ranges: Sequence[Range], job: _Job) -> None:
         """Queues each group of consecutive reads, or of corrections from the same host buffer."""
         groups = itertools.groupby(ranges, lambda one: (one.action == READ, one.buffer))
         for number, ((is_read, _), group) in enumerate(groups):
             if is_read:
-                self._gather(group, shards)
+                self._gather(list(group), job)
                 continue
-            mark = (ticket, number)
-            if mark <= self._last_corrected:
-                continue  # this is a retry, which must not apply a correction twice
-            try:
-                self._correct(list(group), shards, mark)
-            finally:
-                self._correction_used = _record(torch.cuda.current_stream())
+            mark = (job.ticket, number)
+            if mark > self._last_corrected:  # a retry must not apply a correction twice
+                self._correct(list(group), job, mark)
 
-    def _begin_read(self, reads: list[Range], is_sharded: bool) -> torch.Tensor:
-        torch.cuda.current_stream().wait_event(self._read_sent)
-        read = self._read.memory[: _end_of(reads)]
-        if is_sharded:
-            read.zero_()
-        return read
-
-    def _gather(self, ranges: Iterable[Range], shards: dict[int, Shard]) -> None:
-        pairs = (pair for one in ranges for pair in self._read.pairs(one, shards[one.tensor]))
+    def _gather(self, ranges: list[Range], job: _Job) -> None:
+        if job.is_sharded:
+            self._read.memory[_span_of(ranges)].zero_()
+        pairs = (pair for one in ranges for pair in self._read.pairs(one, job.shards[one.tensor]))
         for live, packed in in_batches(pairs):
             torch_internals.copy_each(packed, live)
 
@@ -248,23 +255,41 @@ class AsyncStaging:
         self._read_sent = _record(self._to_host)
         self._arrivals.expect(self._read_sent, ticket, self._read.memory, self._correction.memory)
 
-    def _correct(
-        self, ranges: list[Range], shards: dict[int, Shard], mark: tuple[int, int]
+    def _correct(self, ranges: list[Range], job: _Job, mark: tuple[int, int]) -> None:
+        if ranges[0].buffer == job.read_buffer:
+            self._receive(ranges, self._read, is_free=self._read_sent)
+            self._apply(ranges, self._read, job, mark)
+            return
+        try:
+            self._receive(ranges, self._correction, is_free=self._correction_used)
+            self._apply(ranges, self._correction, job, mark)
+        finally:
+            self._correction_used = _record(torch.cuda.current_stream())
+
+    def _receive(
+        self, ranges: list[Range], buffer: DeviceBuffer, is_free: torch.cuda.Event
     ) -> None:
-        correction = self._correction.memory[: _end_of(ranges)]
+        span = _span_of(ranges)
         if self._is_leader:
-            self._receive(correction, self._hosts[ranges[0].buffer])
+            self._to_device.wait_event(is_free)
+            with torch.cuda.stream(self._to_device):
+                buffer.memory[span].copy_(self._hosts[ranges[0].buffer][span], non_blocking=True)
+            torch.cuda.current_stream().wait_stream(self._to_device)
         if self._is_island:
-            dist.broadcast(correction, 0)
+            dist.broadcast(buffer.memory[span], 0)
+
+    def _apply(
+        self, ranges: list[Range], buffer: DeviceBuffer, job: _Job, mark: tuple[int, int]
+    ) -> None:
         additions = []
         updates = []
         for one in ranges:
-            shard = shards[one.tensor]
+            shard = job.shards[one.tensor]
             if one.action == UPDATE:
-                entries = self._correction.elements(one, torch.int32).view(-1, 3)
-                updates.append(Update(shard, one.start // shard.values.element_size(), entries))
+                start = one.start // shard.values.element_size()
+                updates.append(Update(shard, start, buffer.entries(one)))
                 continue
-            for live, packed in self._correction.pairs(one, shard):
+            for live, packed in buffer.pairs(one, shard):
                 if one.action == ADD_TO_VARIANCE:
                     packed = torch.maximum(packed, live * -0.5)  # a variance falls by at most half
                 additions.append((live, packed))
@@ -273,12 +298,6 @@ class AsyncStaging:
             torch_internals.add_each(targets, addends)
         if updates:
             apply_updates(updates)
-
-    def _receive(self, correction: torch.Tensor, host: torch.Tensor) -> None:
-        self._to_device.wait_event(self._correction_used)
-        with torch.cuda.stream(self._to_device):
-            correction.copy_(host[: len(correction)], non_blocking=True)
-        torch.cuda.current_stream().wait_stream(self._to_device)
 
 
 class _Arrivals:
@@ -340,8 +359,10 @@ def _buffer_size(tensors: Sequence[torch.Tensor]) -> int:
     return min(next_power_of_two(wanted), MAX_BYTES)
 
 
-def _end_of(ranges: list[Range]) -> int:
-    return max((one.offset + one.length for one in ranges), default=0)
+def _span_of(ranges: list[Range]) -> slice:
+    """Returns the bytes of a buffer that some ranges lie in."""
+    start = min((one.offset for one in ranges), default=0)
+    return slice(start, max((one.offset + one.length for one in ranges), default=0))
 
 
 def _record(stream: torch.cuda.Stream) -> torch.cuda.Event:

@@ -15,6 +15,11 @@ from .shards import Shard
 
 Pair = tuple[torch.Tensor, torch.Tensor]
 
+ENTRY_BYTES = 12  # of a dpwa_update
+
+# Longer rows are not copied whole for the sake of a range.
+MAX_ROW_ELEMENTS = 1 << 16
+
 
 class DeviceBuffer:
     """Bytes on a device, which hold ranges of tensors of any dtype."""
@@ -29,21 +34,43 @@ class DeviceBuffer:
             return ()  # another rank of the island reads these elements
         live = shard.values
         size = live.element_size()
-        packed = self.elements(part, live.dtype)
-        if not (shard.is_whole and live.is_contiguous()):
-            return shard.pair(packed, part.start // size)
+        start = part.start // size
+        count = part.length // size
+        packed = self._as(live.dtype).as_strided((count,), (1,), part.offset // size)
+        if shard.is_whole and live.is_contiguous():
+            # A step has hundreds of ranges, and this takes one operation instead of three.
+            return ((live.as_strided((count,), (1,), live.storage_offset() + start), packed),)
+        if shard.is_whole and live.numel() <= MAX_ROW_ELEMENTS * len(live):
+            return (_pair_by_rows(live, start, packed, part.action),)
+        return shard.pair(packed, start)
 
-        # A step has hundreds of ranges, and this takes one operation instead of three.
-        start = live.storage_offset() + part.start // size
-        return ((live.as_strided((part.length // size,), (1,), start), packed),)
+    def entries(self, part: Range) -> torch.Tensor:
+        """Returns the ``entries`` of an ``Update``."""
+        shape = (part.length // ENTRY_BYTES, 3)
+        return self._as(torch.int32).as_strided(shape, (3, 1), part.offset // 4)
 
-    def elements(self, part: Range, dtype: torch.dtype) -> torch.Tensor:
-        """Returns the place of a range in this buffer."""
+    def _as(self, dtype: torch.dtype) -> torch.Tensor:
         typed = self._typed.get(dtype)
         if typed is None:
             typed = self._typed[dtype] = self.memory.view(dtype)
-        size = typed.element_size()
-        return typed.as_strided((part.length // size,), (1,), part.offset // size)
+        return typed
+
+
+def _pair_by_rows(live: torch.Tensor, start: int, packed: torch.Tensor, action: int) -> Pair:
+    """Covers a range of a tensor that has no flat view, as in the channels-last format.
+
+    Exact views would be up to seven, each with a kernel of its own. So a read takes a copy of the
+    rows that the range touches, and an addition is padded with zeros to those rows.
+    """
+    if len(packed) == live.numel():
+        return live, packed.view(live.shape)
+    width = live.numel() // len(live)
+    first_row, before = divmod(start, width)
+    after = -(start + len(packed)) % width
+    rows = live.narrow(0, first_row, (before + len(packed) + after) // width)
+    if action == READ:
+        return rows.contiguous().view(-1).narrow(0, before, len(packed)), packed
+    return rows, torch.nn.functional.pad(packed, (before, after)).view(rows.shape)
 
 
 def in_batches(pairs: Iterable[Pair]) -> Iterator[tuple[list[torch.Tensor], list[torch.Tensor]]]:

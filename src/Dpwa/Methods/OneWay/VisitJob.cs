@@ -76,6 +76,9 @@ internal sealed class VisitJob : IDeviceJob
         _samplesAfter = _samples.Transfers(_blockBuffer, _samples.Bytes);
     }
 
+    /// <summary>The start of the additions, and later of the blocks that are read. The samples come before it.</summary>
+    private int BlocksOffset => 2 * _samples.Bytes;
+
     public static IDeviceJob[] CreatePair(
         WorkerContext context, WorkerPolicies policies, WeightSampler samples, IDeviceQueue device, MethodRunner runner)
     {
@@ -107,7 +110,7 @@ internal sealed class VisitJob : IDeviceJob
         _copyAhead = 0;
         _transfers.AddRange(_updates);
         _transfers.AddRange(_samplesAfter);
-        _blockBufferUsed = 2 * _samples.Bytes;
+        _blockBufferUsed = BlocksOffset;
         _runner.PlanRound(_round, MaxShare * _policies.StepTime, TryRead);
         return CollectionsMarshal.AsSpan(_transfers);
     }
@@ -142,7 +145,7 @@ internal sealed class VisitJob : IDeviceJob
         _changed.Clear();
         _offsets.Clear();
         _transfers.AddRange(_samplesBefore);
-        _blockBufferUsed = 0;
+        _blockBufferUsed = BlocksOffset;
     }
 
     /// <summary>Copies the pulls of the last visits to where <see cref="Begin"/> will put them, which spares the step that time.</summary>

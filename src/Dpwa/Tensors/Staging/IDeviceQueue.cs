@@ -37,7 +37,10 @@ internal interface IDeviceQueue
     void WantBuffers(int count);
 
     /// <summary>Queues transfers in their order. Returns false, and queues none, if that is not possible for the current model.</summary>
-    /// <param name="transfers">The changes from one buffer are adjacent. All reads have one buffer, and reach it after them.</param>
+    /// <param name="transfers">
+    /// The changes from one buffer are adjacent. All reads have one buffer, and reach it after them. That buffer may also hold changes,
+    /// but not in the place of an earlier read.
+    /// </param>
     /// <param name="ticket">A number that rises with each call.</param>
     bool TryQueue(ReadOnlySpan<DeviceTransfer> transfers, long ticket);
 }
