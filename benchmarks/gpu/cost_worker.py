@@ -1,8 +1,8 @@
 """The two workers of cost.py.
 
 Rank 0 trains without Dpwa, with it, and without it again. Rank 1 stands for a peer on another GPU:
-for each step of rank 0, it only adds noise to its weights. It does so in all three phases, so that
-the GPU time for the noise does not count as Dpwa's.
+for each step of rank 0, it only adds noise to its weights. It does so between those steps, so that
+its kernels do not delay them, and in all three phases.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from multiprocessing.connection import Client, Connection, Listener
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from device import DEVICE
+from device import DEVICE, synchronize
 
 # isort: split
 import runs
@@ -68,7 +68,8 @@ class Worker:
         gc.collect()
 
     def join(self, steps: int) -> dpwa.Training:
-        self.training = dpwa.Training(self.model, self.optimizer, steps)
+        # As in an unchanged program, the workers share the steps, and Dpwa measures the slope.
+        self.training = dpwa.Training(self.model, self.optimizer, 2 * steps, ddp_ranks=1)
         self.training.begin()
         return self.training
 
@@ -95,6 +96,7 @@ class Trainer(Worker):
     def step(self, leads_peer: bool = True) -> Step:
         if leads_peer:
             self.link.send(None)
+            self.link.recv()  # the peer has left the GPU
         began = time.perf_counter()
         process_cpu = time.process_time()
         loss = self.compute_loss()
@@ -179,6 +181,8 @@ class Peer(Worker):
         """Takes a step for each of the trainer's, and returns the number that ends the phase."""
         while (message := self.link.recv()) is None:
             step()
+            synchronize()
+            self.link.send(None)
         return message
 
     def step(self) -> None:

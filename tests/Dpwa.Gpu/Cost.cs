@@ -9,13 +9,17 @@ namespace Dpwa.Gpu;
 
 /// <summary>Measures how much longer Dpwa makes the step of a GPT.</summary>
 /// <remarks>
-/// Rank 0 trains, first without Dpwa and then with it. Rank 1 stands for a peer on another GPU: it keeps the same pace, but only moves its
-/// weights by noise, so that it takes next to nothing of a shared GPU.
+/// Rank 0 trains, first without Dpwa and then with it. Rank 1 stands for a peer on another GPU: between two of those steps, it only
+/// moves its weights by noise.
 /// </remarks>
 internal sealed class Cost
 {
     private const int BatchSize = 16;
     private const double LearningRate = 6e-4;
+
+    // The progress of the run between which steps are measured. After that, the workers no longer wait for each other.
+    private const double MeasuredFrom = 0.4;
+    private const double MeasuredUntil = 0.9;
 
     private static readonly (int Vocabulary, int Width, int Layers, int Context) Size =
         Trial.IsOnGpu ? (8192, 768, 12, 512) : (256, 64, 1, 16);
@@ -73,28 +77,44 @@ internal sealed class Cost
         double gpuBefore = GpuMegabytes();
         long hostBefore = Environment.WorkingSet;
         Trial.Exchange("pace", $"{alone.Average()}");
+        using var turns = Turns.Connect();
 
         var watch = Stopwatch.StartNew();
         using DpwaTraining<int> training = Join(alone.Average());
         _ = training.Epoch;
         double join = watch.Elapsed.TotalSeconds;
         List<(double Milliseconds, double InDpwa)> steps = [];
+        double last = 0;
+        bool takesTurns = true;
         WorkerDecisions decisions = new();
         long host = 0;
         watch.Restart();
         foreach (int _ in training.Epochs.SelectMany(_ => training.Loader))
         {
             double inDpwa = Step(loss => training.Step(loss));
-            steps.Add((watch.Elapsed.TotalMilliseconds, inDpwa));
-            if (steps.Count % 8 == 0 && !training.IsDone)
+            last = watch.Elapsed.TotalMilliseconds;
+            if (takesTurns && training.Progress >= MeasuredUntil)
+            {
                 (decisions, host) = (Trial.DecisionsOf(training), Environment.WorkingSet);
+                takesTurns = false;
+                turns.Dispose();
+            }
+
+            if (takesTurns)
+            {
+                if (training.Progress >= MeasuredFrom)
+                    steps.Add((last, inDpwa));
+                turns.Give();
+                turns.TryTake();
+            }
+
             watch.Restart();
         }
 
         // The final merge is usually a part of the last step.
         training.Finish().Save("model.dat", path => File.WriteAllText(path, "Only the duration counts."));
-        double end = watch.Elapsed.TotalSeconds + steps[^1].Milliseconds / 1e3;
-        double[] steady = [.. steps[(steps.Count / 2)..^1].Select(one => one.Milliseconds)];
+        double end = watch.Elapsed.TotalSeconds + last / 1e3;
+        double[] steady = [.. steps.Select(one => one.Milliseconds)];
         using var process = Process.GetCurrentProcess();
         Trial.Report(
             $"{_weights.Sum(one => one.NumberOfElements) / 1e6:F1} M",
@@ -150,22 +170,23 @@ internal sealed class Cost
         using Tensor noise = randn(_weights.Max(one => one.NumberOfElements) + Shifts, device: Trial.Device) * LearningRate;
         Trial.Exchange("ready");
         double pace = double.Parse(Trial.Exchange("pace"), CultureInfo.InvariantCulture);
+        using var turns = Turns.Connect();
         using DpwaTraining<int> training = Join(pace);
 
         // With a learning rate, Dpwa would take the noise for a second optimizer step.
         SetRate(0);
-        var watch = Stopwatch.StartNew();
-        double due = 0;
         foreach (int _ in training.Epochs.SelectMany(_ => training.Loader))
         {
+            bool hasTurn = turns.TryTake();
             using DisposeScope scope = NewDisposeScope();
             long step = training.StepsTaken;
             foreach (Parameter weight in _weights.Where((_, index) => index % 4 == step % 4))
                 weight.detach().view(-1).add_(noise.narrow(0, 8 * step % Shifts, weight.NumberOfElements));
             training.Step(loss: 1);
-            double now = watch.Elapsed.TotalMilliseconds;
-            due = Math.Max(due + pace, now - pace);
-            Thread.Sleep(TimeSpan.FromMilliseconds(Math.Max(0, due - now)));
+            if (hasTurn)
+                turns.Give();
+            else
+                Thread.Sleep(TimeSpan.FromMilliseconds(pace));
         }
 
         training.Finish().Save("model.dat", path => File.WriteAllText(path, "Only the duration counts."));
