@@ -17,7 +17,7 @@ internal sealed class Cost
     private const int BatchSize = 16;
     private const double LearningRate = 6e-4;
 
-    // The progress of the run between which steps are measured. After that, the workers no longer wait for each other.
+    // The shares of this worker's steps between which steps are measured. After that, the workers no longer wait for each other.
     private const double MeasuredFrom = 0.4;
     private const double MeasuredUntil = 0.9;
 
@@ -71,6 +71,9 @@ internal sealed class Cost
 
     private static double Median(IEnumerable<double> values) => values.Order().ElementAt(values.Count() / 2);
 
+    /// <summary>Returns the steps of each worker, for the milliseconds that one takes.</summary>
+    private static int PlannedSteps(double pace) => Math.Max(48, (int)(1e3 * Seconds / pace));
+
     private void Train()
     {
         List<double> alone = MeasureAlone();
@@ -93,7 +96,8 @@ internal sealed class Cost
         {
             double inDpwa = Step(loss => training.Step(loss));
             last = watch.Elapsed.TotalMilliseconds;
-            if (takesTurns && training.Progress >= MeasuredUntil)
+            double progress = (double)training.StepsTaken / PlannedSteps(alone.Average());
+            if (takesTurns && progress >= MeasuredUntil)
             {
                 (decisions, host) = (Trial.DecisionsOf(training), Environment.WorkingSet);
                 takesTurns = false;
@@ -102,7 +106,7 @@ internal sealed class Cost
 
             if (takesTurns)
             {
-                if (training.Progress >= MeasuredFrom)
+                if (progress >= MeasuredFrom)
                     steps.Add((last, inDpwa));
                 turns.Give();
                 turns.TryTake();
@@ -192,11 +196,8 @@ internal sealed class Cost
         training.Finish().Save("model.dat", path => File.WriteAllText(path, "Only the duration counts."));
     }
 
-    private DpwaTraining<int> Join(double pace)
-    {
-        int steps = Math.Max(48, (int)(1e3 * Seconds / pace));
-        return DpwaTraining.Join(_net, _optimizer, [.. Enumerable.Range(0, 2 * steps)], epochs: 1, options: Trial.Options);
-    }
+    private DpwaTraining<int> Join(double pace) =>
+        DpwaTraining.Join(_net, _optimizer, [.. Enumerable.Range(0, 2 * PlannedSteps(pace))], epochs: 1, options: Trial.Options);
 
     private void SetRate(double rate) => _optimizer.ParamGroups.Single().LearningRate = rate;
 }

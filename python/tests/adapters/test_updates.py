@@ -92,7 +92,7 @@ def test_a_small_tensor_keeps_all_of_its_updates_from_one_step():
     tensor = torch.ones(4, device=DEVICE)
     other = torch.ones(4, device=DEVICE)
     entry = torch.tensor([[0.0, 2, 3]]).view(torch.int32)
-    places = (tensor, 3), (other, 1), (tensor, 0)
+    places = (tensor, 3), (other, 1), (tensor.detach(), 0)
     apply([Update(Shard(one, 0, True), start, entry) for one, start in places])
     assert (tensor.tolist(), other.tolist()) == ([5, 1, 1, 5], [1, 5, 1, 1])
 

@@ -6,7 +6,7 @@ import pytest
 import torch
 
 from dpwa._adapters.shards import Shard
-from dpwa._adapters.views import MAX_ROW_ELEMENTS, DeviceBuffer
+from dpwa._adapters.views import DeviceBuffer
 from dpwa._native.abi import ADD, READ
 from dpwa._native.staging import Range
 from tests.support.devices import DEVICE
@@ -41,12 +41,12 @@ def check_range(tensor, start, end):
 
 
 @pytest.mark.parametrize("layout", LAYOUTS.values(), ids=list(LAYOUTS))
-def test_a_range_takes_one_pair_of_views_in_any_layout(layout):
+def test_a_range_of_at_least_a_row_takes_one_pair_of_views_in_any_layout(layout):
     for start, end in itertools.combinations([0, 3, 4, 8, 13, 16, 23, 24], 2):
-        assert check_range(layout(torch.arange(1.0, 25, device=DEVICE)), start, end) == 1
+        pairs = check_range(layout(torch.arange(1.0, 25, device=DEVICE)), start, end)
+        assert pairs == 1 or end - start < 8
 
 
-def test_a_range_in_long_rows_takes_exact_views():
-    width = MAX_ROW_ELEMENTS + 1
-    tensor = torch.arange(2.0 * width, device=DEVICE).view(width, 2).t()
-    assert check_range(tensor, width - 5, width + 5) == 2
+def test_a_short_range_in_long_rows_takes_exact_views():
+    tensor = torch.arange(200.0, device=DEVICE).view(100, 2).t()
+    assert check_range(tensor, 95, 105) == 2

@@ -79,16 +79,19 @@ def _batches(updates: list[Update]) -> Iterator[list[Update]]:
 def _apply_to_copy(updates: list[Update], dtype: torch.dtype) -> None:
     """Concatenates the tensors, updates that copy, and writes it back."""
     views = []
-    firsts: dict[int, int] = {}  # in the copy, by identity: a tensor may have several updates
+    shifts = []
+    # Several updates may be for the same memory, which must be in the copy only once.
+    firsts: dict[tuple[int, int], int] = {}
     elements = 0
     for one in updates:
         tensor = one.shard.values
-        if id(tensor) not in firsts:
-            firsts[id(tensor)] = elements
+        memory = (tensor.data_ptr(), tensor.numel())
+        if memory not in firsts:
+            firsts[memory] = elements
             views.append(tensor.view(-1))
             elements += tensor.numel()
+        shifts.append(firsts[memory] + one.start)
 
-    shifts = [firsts[id(one.shard.values)] + one.start for one in updates]
     indices, scales, offsets = _unpack(updates, shifts)
     copy = torch.cat(views)
     copy.put_(indices, torch.addcmul(offsets, scales, copy.take(indices)).to(dtype))

@@ -17,9 +17,6 @@ Pair = tuple[torch.Tensor, torch.Tensor]
 
 ENTRY_BYTES = 12  # of a dpwa_update
 
-# Longer rows are not copied whole for the sake of a range.
-MAX_ROW_ELEMENTS = 1 << 16
-
 
 class DeviceBuffer:
     """Bytes on a device, which hold ranges of tensors of any dtype."""
@@ -40,7 +37,7 @@ class DeviceBuffer:
         if shard.is_whole and live.is_contiguous():
             # A step has hundreds of ranges, and this takes one operation instead of three.
             return ((live.as_strided((count,), (1,), live.storage_offset() + start), packed),)
-        if shard.is_whole and live.numel() <= MAX_ROW_ELEMENTS * len(live):
+        if shard.is_whole and count >= live.numel() // len(live):
             return (_pair_by_rows(live, start, packed, part.action),)
         return shard.pair(packed, start)
 
@@ -60,7 +57,8 @@ def _pair_by_rows(live: torch.Tensor, start: int, packed: torch.Tensor, action: 
     """Covers a range of a tensor that has no flat view, as in the channels-last format.
 
     Exact views would be up to seven, each with a kernel of its own. So a read takes a copy of the
-    rows that the range touches, and an addition is padded with zeros to those rows.
+    rows that the range touches, and an addition is padded with zeros to those rows. The range is at
+    least as long as a row, which limits that memory.
     """
     if len(packed) == live.numel():
         return live, packed.view(live.shape)
