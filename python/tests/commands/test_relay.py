@@ -236,6 +236,13 @@ def test_a_new_machine_continues_the_schedule_and_pull_gives_the_best_model_that
     assert machines.pull(token) == ("true", 1)
     save_adapter(*base_and_config())
     best = load_file(f"second/out/checkpoint-{BEST_AT}/adapter_model.safetensors")
+    for file in "model.safetensors", "adapter/adapter_model.safetensors":
+        torch.testing.assert_close(load_file(file), best, rtol=0, atol=0)
+
+    # The relay's own file has the names of the live model.
+    kept = min(Path("relay").rglob("*.safetensors"), key=lambda path: len(path.name))
+    shutil.copy(kept, "model.safetensors")
+    save_adapter(*base_and_config())
     torch.testing.assert_close(load_file("adapter/adapter_model.safetensors"), best, rtol=0, atol=0)
 
     # The program has failed before its save, so the same command finishes the job without a

@@ -124,7 +124,29 @@ def test_pull_gets_the_weights_of_the_last_save(run):
     assert run.pulled_weight() == 9
 
 
+def test_pull_gives_no_earlier_model_in_place_of_a_damaged_final_one(run):
+    relay = run.relay("--keep", "runs")
+    run.assert_exit(0, run.join("""train 'fill(7.0); save("a.pt"); fill(8.0); save("b.pt")' A"""))
+    assert run.pulled_weight() == 8
+    relay.terminate()
+    relay.wait(TIMEOUT)
+    newest, previous = sorted(Path("relay").rglob("*.safetensors"), key=lambda one: len(one.name))
+    newest.write_bytes(newest.read_bytes()[:-1])
+    run.relay("--keep", "runs")
+
+    pull = run.start("home", "pull", run.token, "../model.safetensors")
+
+    assert "last save of the run is damaged" in run.assert_exit(2, pull, "home")
+    net = torch.nn.Linear(1, 1)
+    dpwa.load_weights("model.safetensors", net)
+    assert net.weight.item() == 8
+    dpwa.load_weights(previous, net)
+    assert net.weight.item() != 8
+
+
 def test_a_saver_that_has_not_started_the_run_leaves_a_rescue_file_unless_it_saves(run):
+    from safetensors import safe_open
+
     run.relay("--keep", "runs")
     for name, code, rescued in ("a", "loader.finish()", 1), ("b", 'save("model.pt")', 0):
         script = f"train 'fill(7.0); assert not is_main; {code}' A"
@@ -133,8 +155,11 @@ def test_a_saver_that_has_not_started_the_run_leaves_a_rescue_file_unless_it_sav
         assert len(list(Path(name).glob("*.final.safetensors"))) == rescued
 
     net = torch.nn.Linear(1, 1)
-    dpwa.load_weights(next(Path("a").glob("*.final.safetensors")), net)
+    (rescued,) = Path("a").glob("*.final.safetensors")
+    dpwa.load_weights(rescued, net)
     assert net.weight.item() == 7
+    with safe_open(rescued, "pt") as file:
+        assert (file.metadata()["format"], set(file.keys())) == ("pt", set(net.state_dict()))
 
 
 def test_a_run_with_progress_begins_again_only_on_request(run):

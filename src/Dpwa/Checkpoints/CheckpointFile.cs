@@ -30,6 +30,9 @@ internal sealed class CheckpointFile : IDisposable
     /// <summary>The number of bytes that are read at a time to verify the checksum.</summary>
     private const int HashBufferBytes = 1 << 20;
 
+    /// <summary>The metadata without which Hugging Face's libraries refuse a file of weights.</summary>
+    public static readonly KeyValuePair<string, string> Format = new("format", "pt");
+
     private readonly FileStream _file;
     private readonly Dictionary<string, long> _offsets = new(StringComparer.Ordinal);
     private readonly List<string> _problems = [];

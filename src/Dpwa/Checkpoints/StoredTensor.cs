@@ -86,6 +86,9 @@ internal delegate void CopyElements(Span<byte> elements);
 /// <param name="Load">Passes buffers for all elements to the function to fill, in the same way.</param>
 internal sealed record LiveTensor(StoredTensor Stored, Action<CopyElements> Save, Action<CopyElements> Load)
 {
+    /// <summary>Returns this tensor under another name in the file.</summary>
+    public LiveTensor Named(string name) => this with { Stored = Stored with { Name = name } };
+
     /// <summary>Passes native memory in pieces that a span can hold.</summary>
     public static unsafe void Copy(nint address, long length, CopyElements copy)
     {

@@ -9,9 +9,9 @@ namespace Dpwa.Checkpoints;
 /// buffers, and tied weights only once.
 /// </summary>
 /// <remarks>
-/// Tensors are matched by name. The moving average of a tensor is stored under that tensor's name with a suffix such as
-/// <c>.ema</c>. A strict load requires all tensors of the model from a TorchSharp checkpoint, but only the exchanged
-/// ones from any other file.
+/// Tensors are matched by name, in a pulled adapter by their <see cref="PeftNames"/>. The moving average of a tensor is stored under that
+/// tensor's name with a suffix such as <c>.ema</c>. A strict load requires all tensors of the model from a TorchSharp checkpoint, but only
+/// the exchanged ones from any other file.
 /// </remarks>
 internal static partial class WeightsFile
 {
@@ -27,6 +27,8 @@ internal static partial class WeightsFile
     /// <exception cref="DpwaCheckpointException">The file does not fit.</exception>
     public static void Load(CheckpointFile file, ListedTensor[] model, Func<int, LiveTensor> open, bool takesAverage, bool isStrict)
     {
+        string? adapter = file.Texts.GetValueOrDefault(PeftNames.AdapterKey);
+        model = [.. model.Select(tensor => tensor with { Name = PeftNames.Saved(tensor.Name, adapter) })];
         HashSet<string> namesInFile = [.. file.Tensors.Select(tensor => tensor.Name)];
         HashSet<string> namesInModel = [.. model.Select(tensor => tensor.Name)];
         ILookup<string, string> averages = namesInFile.Except(namesInModel)
@@ -48,8 +50,7 @@ internal static partial class WeightsFile
             where needsAll || namesInFile.Contains(name)
             let source = takesAverage ? averages[name].FirstOrDefault(name) : name
             orderby source != name
-            let target = open(index)
-            select target with { Stored = target.Stored with { Name = source } };
+            select open(index).Named(source);
         file.Load([.. targets], IsKnown);
 
         bool IsKnown(string name) =>

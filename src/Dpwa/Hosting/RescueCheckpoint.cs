@@ -85,7 +85,7 @@ internal sealed class RescueCheckpoint(
         try
         {
             string path = Path.GetFullPath(Path.ChangeExtension(File, ".final.safetensors"));
-            CheckpointFile.Write(path, tensors, [], mode: DurableFile.OwnerOnly);
+            CheckpointFile.Write(path, tensors, [CheckpointFile.Format], hasDigest: false, mode: DurableFile.OwnerOnly);
             context.Log.KeepsRescueFile(path);
 
             // A program that calls Dpwa itself may get this file only as its next training begins. Its sweep must not fill the disk.

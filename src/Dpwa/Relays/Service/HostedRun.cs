@@ -107,6 +107,7 @@ internal sealed class HostedRun : IEndpointOwner
             case Purpose.UseModel:
                 await RequireModelAsync(link).ConfigureAwait(false);
                 RefuseIfModelIsLost(link);
+                RefuseToPullEarlierModel(link);
                 break;
         }
 
@@ -164,6 +165,15 @@ internal sealed class HostedRun : IEndpointOwner
     {
         if (Relay.RelayStore is { HasLostModel: true } && !HasMachines)
             throw Refuse(link, CloseReason.Unreadable, "the relay's files of the run are damaged");
+    }
+
+    /// <summary>The damaged file may have had the final model, and a user must not take an earlier one for that.</summary>
+    private void RefuseToPullEarlierModel(Link link)
+    {
+        if (link.Message.Type != MessageType.ManifestRequest || HasMachines || Relay.RelayStore is not { HasEarlierModel: true })
+            return;
+        throw Refuse(link, CloseReason.Unreadable, "the relay's last save of the run is damaged. Restore that file, or take the earlier "
+            + "model from the file *.previous.safetensors beside it");
     }
 
     private void RefuseIfEnded(Link link)

@@ -97,13 +97,13 @@ internal sealed class PassiveCopy
         Replica.Commit(new(ExchangeAction.Adopt), Memory.Incoming, info, ledger, own: null, evidence: default);
     }
 
-    /// <summary>Writes a file with only the model's own tensors, and the progress of the run as metadata.</summary>
+    /// <summary>Writes a file for other programs, with only the model's own tensors, and the run's progress as metadata.</summary>
     /// <exception cref="DpwaCheckpointException">The file cannot be written. An earlier one is unchanged.</exception>
     public void Export(string path)
     {
         var texts = new Dictionary<string, string>
         {
-            ["format"] = "pt",
+            [CheckpointFile.Format.Key] = CheckpointFile.Format.Value,
             ["dpwa.progress"] = Ledger.Plan.Exists ? Invariant($"{Ledger.Coverage}") : "unknown",
         };
         if (!Manifest.IsWeightsOnly)
@@ -113,7 +113,12 @@ internal sealed class PassiveCopy
             texts["dpwa.steps"] = $"{Ledger.ContainedSteps}";
         }
 
-        CheckpointFile.Write(path, LiveTensor.Of(Memory), texts, hasDigest: false);
+        LiveTensor[] tensors = [.. LiveTensor.Of(Memory)];
+        string? adapter = PeftNames.FindAdapter([.. tensors.Select(tensor => tensor.Stored.Name)]);
+        if (adapter is not null)
+            texts[PeftNames.AdapterKey] = adapter;
+        IEnumerable<LiveTensor> renamed = tensors.Select(tensor => tensor.Named(PeftNames.Saved(tensor.Stored.Name, adapter)));
+        CheckpointFile.Write(path, renamed, texts, hasDigest: false);
     }
 
     /// <summary>Fails early if a model does not fit. Otherwise, the kernel would kill the relay, and with it the forwarding.</summary>

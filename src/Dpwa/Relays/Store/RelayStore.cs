@@ -78,6 +78,8 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
 
     public bool HasLostModel => Held == NoModel && file.IsLost;
 
+    public bool HasEarlierModel => Held != NoModel && Held == Saved && file.IsNewestLost;
+
     private static ModelOffer NoModel => default;
 
     /// <summary>The model in memory; <see cref="NoModel"/> if there is none, or a download is overwriting it.</summary>
