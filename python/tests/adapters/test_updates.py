@@ -7,10 +7,14 @@ import torch
 
 from dpwa._adapters.shards import Shard
 from dpwa._adapters.updates import BATCH_ELEMENTS, MAX_SMALL_ELEMENTS, Update, apply_updates
+from dpwa._frameworks.torch_internals import can_copy_each
 from tests.support.adapters import DTYPES
 from tests.support.devices import DEVICE, GPU
 
-pytestmark = pytest.mark.gpu_gate
+pytestmark = [
+    pytest.mark.gpu_gate,
+    pytest.mark.skipif(not can_copy_each(), reason="this PyTorch stages only synchronously"),
+]
 
 
 def random_update(tensor, start=0):
