@@ -170,10 +170,9 @@ internal sealed class HostedRun : IEndpointOwner
     /// <summary>The damaged file may have had the final model, and a user must not take an earlier one for that.</summary>
     private void RefuseToPullEarlierModel(Link link)
     {
-        if (link.Message.Type != MessageType.ManifestRequest || HasMachines || Relay.RelayStore is not { HasEarlierModel: true })
-            return;
-        throw Refuse(link, CloseReason.Unreadable, "the relay's last save of the run is damaged. Restore that file, or take the earlier "
-            + "model from the file *.previous.safetensors beside it");
+        bool isPull = link.Message.Type == MessageType.ManifestRequest;
+        if (isPull && !HasMachines && Relay.RelayStore is { HasEarlierModel: true })
+            throw Refuse(link, CloseReason.Unreadable, "the relay's last save of the run is damaged");
     }
 
     private void RefuseIfEnded(Link link)
