@@ -7,6 +7,8 @@ from tests.support.skips import needs
 
 pytestmark = [pytest.mark.wheel, needs("ipykernel", "jupyter_client")]
 
+# The workers pause twice. Without the second pause, a faster one could take almost all 400 steps,
+# and the other's model would be too stale for the merge.
 CELL = """
 torch.manual_seed(1)
 net = torch.nn.Linear(4, 1)
@@ -17,9 +19,9 @@ for epoch in range(loader.training.epoch, 4):
         optimizer.zero_grad()
         (net(batch) - batch.sum(1, keepdim=True)).square().mean().backward()
         optimizer.step()
-        if loader.training.steps_taken == 20:
+        if loader.training.steps_taken in (20, 170):
             print("paused", flush=True)
-            while not os.path.exists("../go"):
+            while not os.path.exists(f"../go-{loader.training.steps_taken}"):
                 time.sleep(0.01)
 print(loader.finish().summary.outcome, loader.finish().merged, net.weight.tolist(), "end", flush=True)
 """
@@ -43,7 +45,10 @@ def test_an_interrupted_notebook_reruns_its_cell_and_ends_with_the_merged_model(
     kernels.until(second, "KeyboardInterrupt")
     second.execute(CELL)
     kernels.until(second, "paused")
-    (tmp_path / "go").touch()
+    (tmp_path / "go-20").touch()
+    for client in (first, second):
+        kernels.until(client, "paused")
+    (tmp_path / "go-170").touch()
 
     results = [
         kernels.until(client, r"(\w+) (\d) (\[\[.*\]\]) end").groups() for client in (first, second)
