@@ -124,24 +124,36 @@ def test_pull_gets_the_weights_of_the_last_save(run):
     assert run.pulled_weight() == 9
 
 
-def test_pull_gives_no_earlier_model_in_place_of_a_damaged_final_one(run):
+@pytest.mark.parametrize("is_deleted", [False, True], ids=["truncated", "deleted"])
+def test_pull_gives_no_earlier_model_in_place_of_a_lost_final_one(run, is_deleted):
+    def stop(relay):
+        relay.terminate()
+        relay.wait(TIMEOUT)
+
+    def assert_refused():
+        pull = run.start("home", "pull", run.token, "../refused.safetensors")
+        assert "last save of the run is damaged" in run.assert_exit(2, pull, "home")
+        assert not Path("refused.safetensors").exists()
+
     relay = run.relay("--keep", "runs")
     run.assert_exit(0, run.join("""train 'fill(7.0); save("a.pt"); fill(8.0); save("b.pt")' A"""))
-    assert run.pulled_weight() == 8
-    relay.terminate()
-    relay.wait(TIMEOUT)
-    newest, previous = sorted(Path("relay").rglob("*.safetensors"), key=lambda one: len(one.name))
-    newest.write_bytes(newest.read_bytes()[:-1])
+    stop(relay)
+    newest, _ = sorted(Path("relay").rglob("*.safetensors"), key=lambda path: len(path.name))
+    final = newest.read_bytes()
+    if is_deleted:
+        newest.unlink()
+    else:
+        newest.write_bytes(final[:-1])
+
+    relay = run.relay("--keep", "runs")
+    assert_refused()
+
+    # The relay still has the earlier model in its memory.
+    newest.write_bytes(final)
+    assert_refused()
+    stop(relay)
     run.relay("--keep", "runs")
-
-    pull = run.start("home", "pull", run.token, "../model.safetensors")
-
-    assert "last save of the run is damaged" in run.assert_exit(2, pull, "home")
-    net = torch.nn.Linear(1, 1)
-    dpwa.load_weights("model.safetensors", net)
-    assert net.weight.item() == 8
-    dpwa.load_weights(previous, net)
-    assert net.weight.item() != 8
+    assert run.pulled_weight() == 8
 
 
 def test_a_saver_that_has_not_started_the_run_leaves_a_rescue_file_unless_it_saves(run):

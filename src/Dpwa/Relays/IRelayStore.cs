@@ -27,7 +27,7 @@ internal interface IRelayStore : IEndpointOwner
     /// <summary>Whether the files of the model were damaged, and no worker has replaced it since.</summary>
     bool HasLostModel => false;
 
-    /// <summary>Whether the model is that of an earlier save, because the last one was damaged.</summary>
+    /// <summary>Whether the model is that of an earlier save, because the last one is damaged or missing.</summary>
     bool HasEarlierModel => false;
 
     /// <summary>Saves the model for the last time, before the process exits. Returns false if the disk still lacks some of it.</summary>

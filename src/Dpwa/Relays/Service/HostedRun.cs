@@ -172,7 +172,7 @@ internal sealed class HostedRun : IEndpointOwner
     {
         bool isPull = link.Message.Type == MessageType.ManifestRequest;
         if (isPull && !HasMachines && Relay.RelayStore is { HasEarlierModel: true })
-            throw Refuse(link, CloseReason.Unreadable, "the relay's last save of the run is damaged");
+            throw Refuse(link, CloseReason.Unreadable, "the relay's last save of the run is damaged or missing");
     }
 
     private void RefuseIfEnded(Link link)

@@ -14,10 +14,9 @@ internal sealed class KeptFile(string path)
     public bool Exists => File.Exists(Newest) || File.Exists(Previous);
 
     /// <summary>Whether there have been files, and all of them were found damaged.</summary>
-    public bool IsLost => !Exists && (File.Exists(DamagedPathOf(Newest)) || File.Exists(DamagedPathOf(Previous)));
+    public bool IsLost => !Exists && (WasNewestDamaged || File.Exists(DamagedPathOf(Previous)));
 
-    /// <summary>Whether the newest file was found damaged, and none has been saved since.</summary>
-    public bool IsNewestLost => !File.Exists(Newest) && File.Exists(DamagedPathOf(Newest));
+    public bool WasNewestDamaged => File.Exists(DamagedPathOf(Newest));
 
     /// <summary>Reads only the header of the newest file that has a valid one. Returns null if none has. It changes no file.</summary>
     public KeptRun? TryDescribe() => TryDescribe(Newest) ?? TryDescribe(Previous);

@@ -47,6 +47,9 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
     /// <summary>The model whose broadcasts are heard.</summary>
     private volatile Manifest? _followed;
 
+    /// <summary>The model that was loaded at the start in place of a lost one; otherwise, <see cref="NoModel"/>.</summary>
+    private ModelOffer _earlier;
+
     private bool _wasFollowing;
     private bool _isStopped;
     private ModelOffer _saved;
@@ -78,7 +81,7 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
 
     public bool HasLostModel => Held == NoModel && file.IsLost;
 
-    public bool HasEarlierModel => Held != NoModel && Held == Saved && file.IsNewestLost;
+    public bool HasEarlierModel => Held != NoModel && Held == _earlier;
 
     private static ModelOffer NoModel => default;
 
@@ -97,6 +100,10 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
             relay.RelayStore = new WeightsOnlyStore(weights);
             return;
         }
+
+        // A relay that was killed while it saved also lacks the newest file. That loses nothing unless the run has ended.
+        if (!File.Exists(file.Newest) && (file.WasNewestDamaged || relay.Admission.End is not null))
+            store._earlier = store.Held;
 
         if (store._copy is { Manifest.WasStoppedByUser: true })
         {
