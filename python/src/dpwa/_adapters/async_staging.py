@@ -149,21 +149,17 @@ class AsyncStaging:
 
         shards = {index: shard_of(tensor, self._is_leader) for index, tensor in tensors.items()}
         reads = [one for one in ranges if one.action == READ]
-        job = _Job(
-            shards,
-            ticket,
-            read_buffer=reads[0].buffer if reads else 0,
-            is_sharded=self._is_island
-            and any(is_distributed(tensors[one.tensor]) for one in reads),
-        )
+        is_sharded = self._is_island and any(is_distributed(tensors[one.tensor]) for one in reads)
+        read_buffer = reads[0].buffer if reads else 0
+        job = _Job(shards, ticket, read_buffer, is_sharded)
         with torch.cuda.device(self._device):
             torch.cuda.current_stream().wait_event(self._read_sent)
             self._queue_in_order(ranges, job)
             read = self._read.memory[: _span_of(reads).stop]
-            if job.is_sharded:
+            if is_sharded:
                 dist.reduce(read, 0)  # each byte of a read is 0 in all ranks but one
             if self._is_leader:
-                self._send(read, self._hosts[job.read_buffer], ticket)
+                self._send(read, self._hosts[read_buffer], ticket)
         self._last_ticket = ticket
         return True
 
