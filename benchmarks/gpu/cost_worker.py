@@ -94,11 +94,11 @@ class Trainer(Worker):
         )
 
     def step(self, leads_peer: bool = True) -> Step:
+        process_cpu = time.process_time()  # the background threads also work in the peer's turn
         if leads_peer:
             self.link.send(None)
             self.link.recv()  # the peer has left the GPU
         began = time.perf_counter()
-        process_cpu = time.process_time()
         loss = self.compute_loss()
         loss.backward()
         if self.training:
@@ -128,8 +128,8 @@ class Trainer(Worker):
 
         began = time.perf_counter()
         training = self.join(planned)
-        self.step()  # allocates Dpwa's buffers
-        join = time.perf_counter() - began - usual_seconds
+        join = time.perf_counter() - began
+        join += self.step().seconds - usual_seconds  # the first step allocates Dpwa's buffers
         for _ in range(round(count * LEAD_IN) - 1):
             self.step()
 
