@@ -90,7 +90,7 @@ internal sealed class PullCommand : DpwaCommand
             (PullClient reader, Manifest manifest) = await FindSourceAsync(self, token);
             if (copy is null || copy.Manifest.Layout.Fingerprint != manifest.Layout.Fingerprint) copy = new PassiveCopy(self, manifest);
 
-            Failure failure = await DownloadAsync(reader, manifest, copy);
+            Failure failure = await DownloadAsync(self, reader, manifest, copy);
             if (failure.Exists)
             {
                 string why = failure.Kind == FailureKind.NotReady ? $"{NameOf(reader)} has replaced its model" : failure.Text;
@@ -175,12 +175,13 @@ internal sealed class PullCommand : DpwaCommand
 
     private static string NameOf(PullClient reader) => reader.Source == Relay.Name ? "the relay" : reader.Source;
 
-    private static Task<Failure> DownloadAsync(PullClient reader, Manifest manifest, PassiveCopy copy) => Screen.Create().Progress()
+    private static Task<Failure> DownloadAsync(RpcEndpoint self, PullClient reader, Manifest manifest, PassiveCopy copy) => Screen.Create()
+        .Progress()
         .Columns(new TaskDescriptionColumn(), new ProgressBarColumn(), new PercentageColumn(), new RemainingTimeColumn())
         .StartAsync(progress =>
         {
             long length = copy.Memory.Length;
             ProgressTask bar = progress.AddTask(Markup.Escape($"{Numbers.Bytes(length)} from {NameOf(reader)}"), maxValue: length);
-            return reader.ReadAsync(manifest, copy, (bytes, _) => bar.Value = bytes, static () => true).AsTask();
+            return new PassiveDownload(self, manifest, copy) { Arrived = (bytes, _, _) => bar.Value = bytes }.RunAsync(reader).AsTask();
         });
 }

@@ -45,6 +45,9 @@ internal sealed class JoinCopier(
         if (failure.Exists)
             return new Response<BootstrapResult>(failure);
 
+        // Another peer may have finished the download for one that was lost.
+        if (!context.Peers.IsRelay(model.Sender))
+            peer = context.Peers.Record(model.Sender) ?? peer;
         ledgers.JoinedLate((long)model.Step);
         Manifest? orphan = source.Manifest is { IsOrphaned: true } ? source.Manifest : null;
         Manifest? manifest = orphan ?? await FetchLiveManifestAsync(peer).ConfigureAwait(false);

@@ -740,8 +740,18 @@ internal static partial class LogMessages
     [LoggerMessage(195, LogLevel.Warning, "The weights have changed since the final merge, but 'dpwa pull' gets the earlier ones.")]
     public static partial void OffersMergedModel(this ILogger logger);
 
-    [LoggerMessage(196, LogLevel.Information, "The relay's copy has missed updates, so it will be refreshed within {Seconds:0} s.")]
-    public static partial void HasGap(this ILogger logger, double seconds);
+    [LoggerMessage(196, LogLevel.Information, "The relay's copy has missed updates, so the relay will copy the model again.")]
+    public static partial void HasGap(this ILogger logger);
+
+    [LoggerMessage(
+        341,
+        LogLevel.Information,
+        "The relay has no copy of the model yet, so the run still depends on its machines. The first copy is at {Percent:0}%, with about "
+            + "{Seconds:0} s left.")]
+    public static partial void RelayLacksFirstCopy(this ILogger logger, double percent, double seconds);
+
+    [LoggerMessage(342, LogLevel.Information, "The relay has saved its first copy of the model.")]
+    public static partial void RelayHasFirstCopy(this ILogger logger);
 
     [LoggerMessage(
         200,

@@ -292,6 +292,18 @@ internal sealed class Ledger
         }
     }
 
+    /// <summary>Returns true if this model has heard of all steps of which another one has; otherwise, false.</summary>
+    public bool KnowsStepsOf(Ledger other)
+    {
+        for (int i = 0; i < Counters; i++)
+        {
+            if (_steps[i] < other._steps[i])
+                return false;
+        }
+
+        return true;
+    }
+
     /// <summary>Returns the number of steps that this model contains, and that another one has not even heard of.</summary>
     public long StepsUnknownTo(Ledger other)
     {

@@ -20,6 +20,9 @@ internal readonly record struct ModelVersion
 
     /// <summary>Returns true if this model has been loaded more recently than the other; otherwise, false.</summary>
     public bool IsLoadedAfter(in ModelVersion other) => (sbyte)(Loads - other.Loads) > 0;
+
+    /// <summary>Returns true if both models descend from the same initial or loaded weights; otherwise, false.</summary>
+    public bool HasStartOf(in ModelVersion other) => Loads == other.Loads && !InitialWeights.DifferFrom(other.InitialWeights);
 }
 
 /// <summary>Hashes of the initial parameters. Both are 0 if training has resumed from a checkpoint.</summary>

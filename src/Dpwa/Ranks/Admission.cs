@@ -44,6 +44,9 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
     /// <summary>Returns <see cref="Calls.Saved"/>.</summary>
     public Func<ModelOffer?> Saved { get; set; } = static () => null;
 
+    /// <summary>Returns <see cref="IRelayStore.FirstCopy"/>.</summary>
+    public Func<double?> FirstCopy { get; set; } = static () => null;
+
     /// <summary>Returns the <see cref="RankAnswer.Generation"/>. It may read a file.</summary>
     public Func<ulong> Generation { get; set; } = static () => 0;
 
@@ -161,6 +164,7 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
         {
             Owner = owner?.Launch,
             HasModel = Saved() is { Run: > 0 },
+            FirstCopy = FirstCopy(),
             Occupant = Occupant(),
         };
         return call.AnswerAsync(new RawMessage(MessageType.Roster), answer.Encode());

@@ -94,6 +94,9 @@ internal sealed record RosterAnswer(string Sender, RosterEntry[] Machines)
     /// <inheritdoc cref="RankAnswer.HasModel"/>
     public bool HasModel { get; init; }
 
+    /// <inheritdoc cref="Relays.IRelayStore.FirstCopy"/>
+    public double? FirstCopy { get; init; }
+
     /// <summary>The name of another run that is live on the same relay, or null.</summary>
     public string? Occupant { get; init; }
 
@@ -106,6 +109,8 @@ internal sealed record RosterAnswer(string Sender, RosterEntry[] Machines)
             fields.Owner = owner;
         if (Occupant is { } occupant)
             fields.Occupant = occupant;
+        if (FirstCopy is { } share)
+            fields.FirstCopy = share;
         return Protobuf.Encode(fields);
     }
 
@@ -117,6 +122,7 @@ internal sealed record RosterAnswer(string Sender, RosterEntry[] Machines)
         {
             Owner = fields.HasOwner ? fields.Owner : null,
             HasModel = fields.HasModel,
+            FirstCopy = fields.HasFirstCopy ? Math.Min(1, Untrusted.Amount(fields.FirstCopy)) : null,
             Occupant = fields.HasOccupant ? fields.Occupant : null,
         };
     }

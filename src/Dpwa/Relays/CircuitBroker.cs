@@ -42,24 +42,25 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
         }
     }
 
-    /// <summary>The connected worker whose model is furthest; null if none has one.</summary>
-    public Supplier? Furthest
+    /// <summary>The connected workers that have a model.</summary>
+    public Supplier[] Suppliers
     {
         get
         {
-            Supplier? best = null;
             lock (_lock)
             {
-                foreach ((ulong id, Callee callee) in _callees)
-                {
-                    if (IsListening(callee) && callee.Offer.Supersedes(best?.Offer ?? default))
-                        best = new(endpoint.NameOf(id), callee.Timeout, callee.Offer);
-                }
+                return
+                [
+                    .. _callees.Where(callee => IsListening(callee.Value) && callee.Value.Offer.Supersedes(default))
+                        .Select(callee => new Supplier(endpoint.NameOf(callee.Key), callee.Value.Timeout, callee.Value.Offer)),
+                ];
             }
-
-            return best;
         }
     }
+
+    /// <summary>The connected worker whose model is furthest; null if none has one.</summary>
+    public Supplier? Furthest =>
+        Suppliers.Aggregate(default(Supplier), (best, worker) => worker.Offer.Supersedes(best?.Offer ?? default) ? worker : best);
 
     /// <summary>A <see cref="PeerRelay"/> admits no workers, and tells the peer of a call itself.</summary>
     private bool IsPeerRelay => admission is null;
@@ -244,7 +245,8 @@ internal sealed class CircuitBroker(RpcEndpoint endpoint, Admission? admission)
         ulong endedBy = (completedBy ?? suspendedBy) is { } rank ? NameHash.Of(WorkerNames.NameOf(rank)) : 0;
         ModelOffer? saved = admission.Saved();
         bool isSavedBest = saved?.Supersedes(Furthest?.Offer ?? default) is true;
-        request.Link!.Answer(new Calls(calls, endedBy, saved, IsSuspended: suspendedBy is not null) { IsSavedBest = isSavedBest });
+        var answer = new Calls(calls, endedBy, saved, IsSuspended: suspendedBy is not null);
+        request.Link!.Answer(answer with { IsSavedBest = isSavedBest, FirstCopy = admission.FirstCopy() });
         request.End();
     }
 

@@ -9,6 +9,9 @@ internal interface IRelayStore : IEndpointOwner
     /// <summary>The model that is on the disk.</summary>
     ModelOffer Saved { get; }
 
+    /// <summary>The part of its first copy that the relay has downloaded, from 0 to 1; null once it has saved a model.</summary>
+    double? FirstCopy => null;
+
     /// <summary>Whether the disk lacks something that is in memory.</summary>
     bool HasUnsaved { get; }
 

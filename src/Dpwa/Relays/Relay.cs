@@ -33,6 +33,7 @@ internal sealed class Relay : RankServer, IEndpointOwner
         CircuitBroker = new(Endpoint, Admission);
         Admission.Running = () => CircuitBroker.Connected.Keys;
         Admission.Saved = () => RelayStore?.Saved;
+        Admission.FirstCopy = () => RelayStore?.FirstCopy;
     }
 
     public CircuitBroker CircuitBroker { get; }

@@ -52,22 +52,35 @@ internal readonly record struct Calls(uint Count, ulong EndedBy, ModelOffer? Sav
     /// <summary>Whether the saved model supersedes those of all connected workers.</summary>
     public bool IsSavedBest { get; init; }
 
+    /// <inheritdoc cref="IRelayStore.FirstCopy"/>
+    public double? FirstCopy { get; init; }
+
     public MessageType Type => MessageType.Calls;
 
     public static Calls Read(ICall call) => call.Read(Schema.Calls.Parser, From);
 
-    public void Write(ref WireWriter writer) => writer.Message(new Schema.Calls
+    public void Write(ref WireWriter writer)
     {
-        Count = Count,
-        EndedBy = EndedBy,
-        Saved = Saved?.ToSchema(),
-        IsSuspended = IsSuspended,
-        IsSavedBest = IsSavedBest,
-    });
+        var fields = new Schema.Calls
+        {
+            Count = Count,
+            EndedBy = EndedBy,
+            Saved = Saved?.ToSchema(),
+            IsSuspended = IsSuspended,
+            IsSavedBest = IsSavedBest,
+        };
+        if (FirstCopy is { } share)
+            fields.FirstCopy = share;
+        writer.Message(fields);
+    }
 
     private static Calls From(Schema.Calls fields)
     {
         ModelOffer? saved = fields.Saved is null ? null : ModelOffer.From(fields.Saved);
-        return new Calls(fields.Count, fields.EndedBy, saved, fields.IsSuspended) { IsSavedBest = fields.IsSavedBest };
+        return new Calls(fields.Count, fields.EndedBy, saved, fields.IsSuspended)
+        {
+            IsSavedBest = fields.IsSavedBest,
+            FirstCopy = fields.HasFirstCopy ? Math.Min(1, Untrusted.Amount(fields.FirstCopy)) : null,
+        };
     }
 }

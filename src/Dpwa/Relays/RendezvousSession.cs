@@ -19,6 +19,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
 {
     private readonly Lock _lock = new();
     private readonly CallAcceptor _acceptor = new(endpoint);
+    private readonly FirstCopyReport _firstCopy = new(endpoint);
     private ModelOffer? _saved;
     private bool _isSavedBest;
     private TimeSpan? _relaysSince;
@@ -174,6 +175,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
             EndedBy = endpoint.Peers.Find(calls.EndedBy)?.Name ?? EndedBy;
         RelaysSince ??= endpoint.Now;
         Answered();
+        _firstCopy.Update(calls.FirstCopy);
         if (_hasLostRelay)
             endpoint.Log.Sometimes("relay is back", address.Address)?.RelayIsBack(address.Address);
         _hasLostRelay = false;

@@ -27,6 +27,7 @@ internal sealed class ReplicaLedgers(int counter)
     private readonly Lock _lock = new();
     private readonly Ledger _live = new();
     private readonly Ledger _shared = new();
+    private readonly Backlog _backlog = new();
     private ModelVersion _version;
     private long _step;
     private uint _newSteps;
@@ -261,18 +262,34 @@ internal sealed class ReplicaLedgers(int counter)
             }
 
             if (!hasUpdates)
+                _backlog.Hold();
+            else if (IsSparse)
+                _backlog.Publish(_step, _shared.Unsent, _newSteps);
+
+            // A peer must not copy this model for the steps that are about to follow.
+            uint heldSteps = hasUpdates ? _backlog.Steps : _newSteps;
+            if (IsSparse)
+                ledger.Received[counter] -= Math.Min(heldSteps, ledger.Received[counter]);
+            if (!hasUpdates)
             {
-                // A peer must not copy this model for the steps that are about to follow.
-                if (IsSparse)
-                    ledger.Received[counter] -= Math.Min(_newSteps, ledger.Received[counter]);
                 ledger.Unsent.Clear();
                 return default;
             }
 
-            uint steps = _newSteps;
-            ForgetUnsent();
+            ledger.Unsent.ExceptWith(_backlog.Samples);
+            _live.Unsent.ExceptWith(ledger.Unsent);
+            _shared.Unsent.ExceptWith(ledger.Unsent);
+            uint steps = _newSteps - heldSteps;
+            _newSteps = heldSteps;
             return (counter, steps);
         }
+    }
+
+    /// <summary>Lets the next packet stand for all steps, because the residual is about to be merged or handed over.</summary>
+    public void ReleaseBacklog()
+    {
+        lock (_lock)
+            _backlog.Clear();
     }
 
     /// <summary>Records that no later packet stands for the steps that the shared state has so far.</summary>
@@ -282,6 +299,7 @@ internal sealed class ReplicaLedgers(int counter)
         {
             _live.Unsent.ExceptWith(_shared.Unsent);
             _shared.Unsent.Clear();
+            _backlog.Clear();
             _newSteps = 0;
         }
     }

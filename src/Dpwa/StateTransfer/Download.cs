@@ -33,7 +33,8 @@ internal sealed record DownloadedModel(Failure Failure, ModelInfo Info, Incoming
 /// of each <i>piece</i>, a fixed part of a tensor, and notes the pieces that differ from this worker's. A small model
 /// skips this phase. The second fetches the missing bytes in <i>fragments</i>, one for each request. If that takes long
 /// and the request allows it, further peers, the <i>helpers</i>, send fragments concurrently. A helper is dropped at
-/// its first failure, while <see cref="DownloadRetries"/> repeats the requests to the main peer.
+/// its first failure, while <see cref="DownloadRetries"/> repeats the requests to the main peer. If that is lost, a helper takes
+/// its place.
 /// </remarks>
 internal sealed class Download(
     WorkerContext context, ITransport transport, Heartbeats heartbeats, Replica replica, ulong[] ownInitial, uint? fixedFragment,
@@ -45,16 +46,28 @@ internal sealed class Download(
     private const int MaxHelpers = 3;
 
     private readonly ParameterLayout _layout = replica.Layout;
-    private readonly DownloadSource _mainSource = new(
+    private readonly MissingRanges _missing = new();
+    private readonly List<PieceHash> _hashes = [];
+
+    /// <summary>The main peers so far. The last is the present one.</summary>
+    private readonly List<PeerRecord> _mainPeers = [peer];
+
+    private DownloadSource _mainSource = new(
         context, transport, replica, peer, new FetchRequest(wanted.Purpose, wanted.Sequence), new FragmentSize(heartbeats.Interval, peer))
     {
         Began = wanted.Began,
     };
 
-    private readonly MissingRanges _missing = new();
-    private readonly List<PieceHash> _hashes = [];
+    private DownloadRetries Retries
+    {
+        get => field ??= new(context, heartbeats, peer.Id, _mainSource, wanted);
+        set;
+    }
 
-    private DownloadRetries Retries => field ??= new(context, heartbeats, peer.Id, _mainSource, wanted);
+    /// <summary>Whether the first phase is over, so that the pieces which are not missing are in the memory.</summary>
+    private bool HasListedMissing => _hashes.Count == _layout.Pieces.Length;
+
+    private PeerRecord MainPeer => _mainPeers[^1];
 
     private bool NeedsMore => !Retries.HasFailed && _missing.Bytes > 0;
 
@@ -130,22 +143,54 @@ internal sealed class Download(
         return initial != 0 && initial == theirs.Initial;
     }
 
-    /// <summary>
-    /// Fetches from the peer alone at first, with helpers if that takes long, and alone again for what they have dropped.
-    /// </summary>
+    /// <summary>Fetches the missing bytes, and goes on with another main peer whenever one is lost.</summary>
     private async ValueTask FetchMissingAsync(Snapshot memory)
     {
         var progress = new TransferProgress(context, context.NameOf(peer.Id), wanted.Reason, _missing.Bytes);
+        do
+            await FetchWithHelpersAsync(memory, progress).ConfigureAwait(false);
+        while (Retries.HasFailed && await TryReplaceMainPeerAsync(memory, progress).ConfigureAwait(false));
+    }
+
+    /// <summary>
+    /// Fetches from the main peer alone at first, with helpers if that takes long, and alone again for what they have dropped.
+    /// </summary>
+    private async ValueTask FetchWithHelpersAsync(Snapshot memory, TransferProgress progress)
+    {
         await FetchFromPeerAsync(memory, progress, until: context.Now + heartbeats.Interval).ConfigureAwait(false);
         if (Retries.HasFailed)
             return;
         if (wanted.AcceptsHelper is not null && _missing.Bytes > MaxHelpers * _mainSource.FragmentBytes)
-            await context.WhereAsync([peer, .. HelpingRelay(), .. PossibleHelpers()], 1 + MaxHelpers, FetchFromAsync).ConfigureAwait(false);
-        await FetchFromAsync(peer).ConfigureAwait(false);
+            await context.WhereAsync([MainPeer, .. Helpers()], 1 + MaxHelpers, FetchFromAsync).ConfigureAwait(false);
+        await FetchFromAsync(MainPeer).ConfigureAwait(false);
 
-        Task<bool> FetchFromAsync(PeerRecord source) => source == peer
+        Task<bool> FetchFromAsync(PeerRecord source) => source == MainPeer
             ? FetchFromPeerAsync(memory, progress, until: TimeSpan.MaxValue)
             : FetchFromHelperAsync(source, memory, progress);
+    }
+
+    /// <summary>Makes the first helper that sends a fragment the main peer. Returns false if there is none.</summary>
+    private async ValueTask<bool> TryReplaceMainPeerAsync(Snapshot memory, TransferProgress progress)
+    {
+        if (wanted.AcceptsHelper is null || !HasListedMissing || context.IsClosing || !wanted.IsWanted())
+            return false;
+        foreach (PeerRecord other in Helpers().ToArray())
+        {
+            DownloadSource source = NewHelper(other);
+            if ((await FetchNextAsync(source, memory, progress).ConfigureAwait(false)).Exists || source.Info is null)
+            {
+                End(source);
+                continue;
+            }
+
+            progress.AddSource(context.NameOf(other.Id));
+            _mainPeers.Add(other);
+            _mainSource = source;
+            Retries = new DownloadRetries(context, heartbeats, other.Id, source, wanted);
+            return true;
+        }
+
+        return false;
     }
 
     /// <summary>Fetches fragments from the main peer. Returns false if the download has been given up.</summary>
@@ -159,8 +204,7 @@ internal sealed class Download(
     /// <summary>Fetches fragments from a helper until its first failure. Returns true if it has sent any.</summary>
     private async Task<bool> FetchFromHelperAsync(PeerRecord other, Snapshot memory, TransferProgress progress)
     {
-        var fragmentSize = new FragmentSize(heartbeats.Interval, other);
-        var helper = new DownloadSource(context, transport, replica, other, new FetchRequest(wanted.Purpose), fragmentSize);
+        DownloadSource helper = NewHelper(other);
         bool hasHelped = false;
         while (NeedsMore)
         {
@@ -172,9 +216,17 @@ internal sealed class Download(
             hasHelped = true;
         }
 
+        End(helper);
+        return hasHelped;
+    }
+
+    private DownloadSource NewHelper(PeerRecord other) =>
+        new(context, transport, replica, other, new FetchRequest(wanted.Purpose), new FragmentSize(heartbeats.Interval, other));
+
+    private void End(DownloadSource helper)
+    {
         if (helper.Info is not null)
             context.RunInBackground(() => helper.EndAsync().AsTask());
-        return hasHelped;
     }
 
     /// <summary>Fetches one missing fragment. If that fails, the fragment is missing again, so that any source can take it.</summary>
@@ -204,16 +256,18 @@ internal sealed class Download(
         }
     }
 
+    private IEnumerable<PeerRecord> Helpers() => HelpingRelay().Concat(PossibleHelpers()).Except(_mainPeers);
+
     /// <summary>Returns the relay if it keeps the model, because its upload is often the fastest. Its moving averages are old.</summary>
     private IEnumerable<PeerRecord> HelpingRelay()
     {
         bool hasAverages = _layout.Tensors.Any(tensor => tensor.Role == TensorRole.MovingAverage);
-        return context.Peers.Relay is { Keeps: true, Record: var relay } && relay != peer && !hasAverages ? [relay] : [];
+        return context.Peers.Relay is { Keeps: true, Record: var relay } && !hasAverages ? [relay] : [];
     }
 
-    /// <summary>Returns the other peers that are training and may be reachable, in random order.</summary>
+    /// <summary>Returns the peers that are training and may be reachable, in random order.</summary>
     private IEnumerable<PeerRecord> PossibleHelpers() => heartbeats.View.Live
-        .Where(other => other.HasStepped && other.Stage == RunStage.Training && other.Id != peer.Id)
+        .Where(other => other.HasStepped && other.Stage == RunStage.Training)
         .Select(other => context.Peers.Record(other.Id)).OfType<PeerRecord>()
         .Where(other => !other.IsUnreachable || transport.IsConnected(other.Id))
         .OrderBy(_ => context.Peers.NextRandom());

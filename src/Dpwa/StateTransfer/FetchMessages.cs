@@ -10,7 +10,7 @@ internal enum FetchPurpose
     /// <summary>A pull, or the download of the final model.</summary>
     Read,
 
-    /// <summary>The sender replaces its model with this one.</summary>
+    /// <summary>The sender cannot train or keep the run until it has this model, so gossip gives way to it.</summary>
     Copy,
 }
 

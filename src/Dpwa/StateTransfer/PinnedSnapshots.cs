@@ -22,6 +22,22 @@ internal sealed class PinnedSnapshots(WorkerContext context)
     private readonly Lock _lock = new();
     private readonly List<Pin> _pins = [];
 
+    /// <summary>The bytes per second at which peers download the model with the purpose <see cref="FetchPurpose.Copy"/>.</summary>
+    public double CopyRate
+    {
+        get
+        {
+            double rate = 0;
+            lock (_lock)
+            {
+                foreach (Pin pin in _pins)
+                    rate += IsIdleFor(pin, context.Options.Timeout) ? 0 : pin.CopyRate;
+            }
+
+            return rate;
+        }
+    }
+
     /// <summary>Leases a snapshot that is kept. Returns null if there is none with this number.</summary>
     public Snapshot? Lease(ulong sequence)
     {
@@ -40,11 +56,11 @@ internal sealed class PinnedSnapshots(WorkerContext context)
     public long OffsetOf(ulong peer, Snapshot? snapshot)
     {
         lock (_lock)
-            return _pins.Find(pin => pin.Peer == peer && pin.Snapshot == snapshot)?.Offset ?? 0;
+            return _pins.Find(pin => pin.Peer == peer && pin.Snapshot == snapshot)?.Request.Fragment.Start ?? 0;
     }
 
     /// <summary>Keeps a snapshot for a peer's next request. Returns false if others are fetching too many versions.</summary>
-    public bool TryKeep(ulong peer, Snapshot snapshot, long offset = 0)
+    public bool TryKeep(ulong peer, Snapshot snapshot, FetchRequest request)
     {
         lock (_lock)
         {
@@ -54,8 +70,9 @@ internal sealed class PinnedSnapshots(WorkerContext context)
             if (IsFull(peer, snapshot))
                 return false;
 
+            double copyRate = _pins.Find(pin => pin.Peer == peer) is { } last ? CopyRateOf(last) : 0;
             Release(peer);
-            _pins.Add(new Pin(peer, snapshot.Lease(), context.Now, offset));
+            _pins.Add(new Pin(peer, snapshot.Lease(), context.Now, request, copyRate));
             return true;
         }
     }
@@ -97,6 +114,14 @@ internal sealed class PinnedSnapshots(WorkerContext context)
 
     private Pin? Find(ulong sequence) => _pins.Find(pin => pin.Snapshot.Sequence == sequence);
 
+    /// <summary>A client asks for the next fragment when it has the last one, so the time between them gives the rate.</summary>
+    private double CopyRateOf(Pin last)
+    {
+        if (last.Request is not { Purpose: FetchPurpose.Copy, WantsHashes: false } || context.Now <= last.AskedAt)
+            return last.CopyRate;
+        return last.Request.Fragment.Length / (context.Now - last.AskedAt).TotalSeconds;
+    }
+
     private bool IsIdleFor(Pin pin, TimeSpan age) => pin.AskedAt < context.Now - age;
 
     private bool IsPeer(ulong peer) => context.Peers.Find(peer) is not null;
@@ -116,6 +141,6 @@ internal sealed class PinnedSnapshots(WorkerContext context)
     private bool IsPinnedForAnotherPeer(ulong peer, Snapshot snapshot) =>
         _pins.Exists(pin => pin.Peer != peer && pin.Snapshot == snapshot && IsPeer(pin.Peer));
 
-    /// <summary>The lease of a snapshot for one client, with the time and the position of its last request.</summary>
-    internal sealed record Pin(ulong Peer, Snapshot Snapshot, TimeSpan AskedAt, long Offset);
+    /// <summary>The lease of a snapshot for one client, with its last request, and the rate of the one before.</summary>
+    internal sealed record Pin(ulong Peer, Snapshot Snapshot, TimeSpan AskedAt, FetchRequest Request, double CopyRate);
 }

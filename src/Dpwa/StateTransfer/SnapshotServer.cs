@@ -115,7 +115,7 @@ internal sealed class SnapshotServer(WorkerContext context, Replica replica, Rep
             return RefusalReason.Busy;
         if (request.Fragment == default)
             return RefusalReason.None;
-        bool isPinned = Pinned.TryKeep(peer, wanted, request.Fragment.Start);
+        bool isPinned = Pinned.TryKeep(peer, wanted, request);
         return isPinned ? RefusalReason.None : RefusalReason.Busy;
     }
 

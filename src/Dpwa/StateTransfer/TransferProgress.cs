@@ -12,13 +12,16 @@ internal sealed class TransferProgress(WorkerContext context, string source, str
 {
     private readonly Lock _lock = new();
     private readonly ProgressPace _pace = new(context.Now, share: 0);
-    private string _source = source;
+    private readonly List<string> _sources = [source];
     private double _share;
 
     public void AddSource(string peer)
     {
         lock (_lock)
-            _source += $", {peer}";
+        {
+            if (!_sources.Contains(peer))
+                _sources.Add(peer);
+        }
     }
 
     public void Add(double bytes)
@@ -27,7 +30,7 @@ internal sealed class TransferProgress(WorkerContext context, string source, str
         {
             _share += bytes / total;
             if (_pace.SecondsLeftIfDue(_share, context.Now) is { } left)
-                context.Log.Downloading(_source, reason, Math.Floor(100 * _share), total / 1e6, left);
+                context.Log.Downloading(string.Join(", ", _sources), reason, Math.Floor(100 * _share), total / 1e6, left);
         }
     }
 }

@@ -57,6 +57,12 @@ internal interface INeighbors : ILinkSpeeds
     /// <summary>The number of workers whose broadcasts reach this one, directly or through a neighbor.</summary>
     int Sources { get; }
 
+    /// <summary>The number of streams on which each broadcast is sent.</summary>
+    int Streams { get; }
+
+    /// <summary>Whether there is a stream to a relay that keeps the model.</summary>
+    bool FeedsRelay { get; }
+
     /// <summary>Whether this worker's broadcasts reach all of those workers too.</summary>
     bool ReachesSources { get; }
 

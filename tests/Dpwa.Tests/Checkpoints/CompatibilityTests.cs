@@ -159,7 +159,7 @@ public sealed class CompatibilityTests : IDisposable
         {
             Manifest manifest = (await reader.DescribeAsync()).Value!;
             var copy = new PassiveCopy(self, manifest);
-            Assert.False((await reader.ReadAsync(manifest, copy, (_, _) => { }, () => true)).Exists);
+            Assert.False((await new PassiveDownload(self, manifest, copy).RunAsync(reader)).Exists);
             weights = KeptModel.WeightsOf(copy.Memory);
         }
     }

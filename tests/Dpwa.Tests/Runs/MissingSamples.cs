@@ -5,7 +5,11 @@ using Dpwa.Tests.Support;
 namespace Dpwa.Tests.Runs;
 
 /// <summary>A sample that a process has trained on, as the index of its weight, and the number of that step in the process.</summary>
-internal readonly record struct SampleRead(long Sample, SimulatedWorker Worker, int Step);
+internal readonly record struct SampleRead(long Sample, SimulatedWorker Worker, int Step)
+{
+    /// <summary>Whether nobody listened to the process then, so that it could send the update only later.</summary>
+    public bool WasHeldBack { get; init; }
+}
 
 /// <summary>The moment at which a fault begins or a model is replaced, and the number of residuals that this may cost.</summary>
 internal readonly record struct Disruption(TimeSpan At, int Workers);
@@ -77,6 +81,10 @@ internal sealed class MissingSamples
         double keptGaps = kept.Sum() * _counted;
         if (Without(HasCause) is var unexplained && unexplained.Length > allowed + discarded + keptGaps)
             yield return $"nothing explains why the weights lack {Describe(unexplained)}";
+
+        // A fault excuses what a residual held when it struck, but not the steps that a worker went on to take while it was cut off.
+        if (Without(read => !read.WasHeldBack || IsLeftOut(read.Worker)) is var held && held.Length > allowed + discarded + keptGaps)
+            yield return $"steps that were held back count as read, but the weights lack {Describe(held)}";
 
         if (Without(read => ShareOf(read.Worker)?.MissingSteps > 0) is var unnamed && unnamed.Length > allowed + keptGaps)
             yield return $"the summary does not say that the weights lack {Describe(unnamed)}";

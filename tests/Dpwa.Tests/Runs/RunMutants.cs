@@ -39,6 +39,8 @@ internal static class RunMutants
             Returns(Method(module, typeof(FinalOffer), nameof(FinalOffer.IsAwaited)), 0)),
         ["a packet brings its sender's whole ledger"] = ("relay down", module =>
             Returns(Method(module, typeof(ReplicaLedgers), "get_" + nameof(ReplicaLedgers.IsSparse)), 0)),
+        ["one packet stands for a whole outage"] = ("offline, about worth a copy", module =>
+            Returns(Method(module, typeof(Backlog), nameof(Backlog.Publish)), null)),
         ["nobody repeats lost samples"] = ("flapping link", module => Returns(Method(module, typeof(GapRepair), "Request"), null)),
         ["every gap is worth a copy"] = ("flapping link", module =>
             Returns(Method(module, typeof(Reconciler), "HasFailedAgain"), 0)),

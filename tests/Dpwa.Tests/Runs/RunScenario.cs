@@ -142,6 +142,16 @@ internal sealed record RunScenario
         ["offline"] = Outage(RunFault.Offline) with { MaxCopies = 1, MaxReadTwice = 0.2 },
         ["offline, own data"] = Outage(RunFault.Offline) with { HasOwnData = true, MaxCopies = 1 },
         ["offline, no plan"] = Outage(RunFault.Offline) with { HasPlan = false, MaxCopies = 1 },
+
+        // Unequal workers tolerate different gaps, so a peer may take a packet of a worker that is about to copy its model.
+        ["offline, about worth a copy"] = Outage(RunFault.Offline) with
+        {
+            Steps = 300,
+            OneFault = (At: 100, Steps: [.. Enumerable.Range(80, 80)]),
+            TransferSteps = 120,
+            IsUnequal = true,
+            Methods = ["sparse"],
+        },
         ["offline past the end"] = Outage(RunFault.Offline) with { OneFault = (At: 300, Steps: [300, 500, 2000]), Cost = 30 },
         ["copy past the end"] = Outage(RunFault.Offline) with { OneFault = (At: 300, Steps: [200]), TransferSteps = 100, Cost = 30 },
         ["groups apart"] = Outage(RunFault.Partition) with { Shapes = [NetworkShape.Mesh], MaxReadTwice = 0.35 },

@@ -21,6 +21,12 @@ public class RunScenarioTests
     public void Seeds_that_have_failed_on_a_long_path_pass(string scenario, int seed) =>
         AssertPasses(RunScenario.All[scenario], seed, ping: 0.08);
 
+    [Theory]
+    [InlineData(43)]
+    [InlineData(124)]
+    public void Steps_that_a_copy_drops_after_an_outage_are_repeated(int seed) =>
+        Assert.Null(SeedResult.Of("offline, about worth a copy", seed).Failure);
+
     /// <summary>In lockstep, the same worker answers each offer, with the ledger of its last exchange.</summary>
     [Fact]
     public void Workers_that_rarely_exchange_agree_on_one_plan() =>

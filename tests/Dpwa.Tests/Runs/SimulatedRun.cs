@@ -1,5 +1,6 @@
 using System.Globalization;
 using Dpwa.Membership;
+using Dpwa.Methods.OneWay;
 using Dpwa.Progress;
 using Dpwa.Ranks;
 using Dpwa.Relays;
@@ -184,7 +185,8 @@ internal sealed class SimulatedRun : IDisposable
     {
         int rank = worker.Rank;
         long index = Scenario.HasOwnData ? rank * (Total / _worldSize) + position % _machines[rank].OwnSamples : position % total;
-        Reads.Add(new(index, worker, worker.StepTimes.Count - 1));
+        bool isHeldBack = worker.Dpwa.Worker.Parts.Model!.Method is OneWayHost { Runner: { HasListeners: false, IsAlone: false } };
+        Reads.Add(new(index, worker, worker.StepTimes.Count - 1) { WasHeldBack = isHeldBack });
         return index;
     }
 

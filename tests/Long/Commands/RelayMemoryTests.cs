@@ -48,7 +48,7 @@ public sealed class RelayMemoryTests : TokenTest
         var layout = ParameterLayout.Flat(ModelBytes / sizeof(float));
         RunDescription description = small.Manifest.Run with { Header = small.Manifest.Header with { Fingerprint = layout.Fingerprint } };
         var large = new PassiveCopy(fleet.Relay.Endpoint, small.Manifest with { Layout = layout, Run = description });
-        large.Publish(large.Manifest, small.Ledgers.Info, small.Ledger);
+        large.Publish(large.Manifest, small.Ledgers.Info, small.Ledger, weightsTime: null);
         foreach (string run in Runs)
             folder.ModelOf(run).Save(large);
     }

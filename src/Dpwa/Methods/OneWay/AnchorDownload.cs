@@ -218,12 +218,7 @@ internal sealed class AnchorDownload(
     private bool IsCurrent(DownloadRequest request) => ReferenceEquals(_current, request);
 
     /// <summary>Returns true if a model descends from the same initial or loaded weights as the one that is being copied.</summary>
-    private bool HasStartOfSource(in ModelInfo theirs)
-    {
-        if (_source?.Version is not { } source)
-            return false;
-        return !source.InitialWeights.DifferFrom(theirs.Version.InitialWeights) && source.Loads == theirs.Version.Loads;
-    }
+    private bool HasStartOfSource(in ModelInfo theirs) => _source?.Version is { } source && source.HasStartOf(theirs.Version);
 
     /// <summary>
     /// Returns true if another peer may send parts of the copy. Its parts lack the messages that it has missed, so its anchor must

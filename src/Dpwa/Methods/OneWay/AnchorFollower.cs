@@ -11,8 +11,9 @@ namespace Dpwa.Methods.OneWay;
 /// <summary>Keeps a copy of a shared anchor up to date from the workers' broadcasts, in a process that does not train.</summary>
 /// <remarks>
 /// <para>
-/// It stops at the first <i>gap</i>: a packet that is missing, is an outlier, or belongs to other weights. The copy then stays as it is
-/// until the next download, which calls <see cref="Hold"/>, <see cref="Arrived"/> for each fragment, and <see cref="Follow"/>.
+/// Like a worker, it goes on after a few lost packets, and its ledger shows what they stood for. It stops at the first <i>gap</i>: many
+/// missing steps, an outlier, or a packet of other weights. The copy then stays as it is until the next download, which calls
+/// <see cref="Hold"/>, <see cref="Arrived"/> for each fragment, and <see cref="Follow"/>.
 /// </para>
 /// <para>
 /// During a download, a packet is held until the source has it too. Later fragments then contain it, and it is applied to the earlier ones.
@@ -110,7 +111,8 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
                 return;
 
             long step = _packetLedger.Steps[counter];
-            var origin = new Origin(worker.Id, counter, step, Follows: PrecedingStep(worker.Id, sequence, step, status.NewSteps.Count));
+            long stepsBefore = (long)_packetLedger.Received[counter] - status.NewSteps.Count;
+            var origin = new Origin(worker.Id, counter, step, Follows: PrecedingStep(worker.Id, sequence, step, stepsBefore));
             _lastPackets[worker.Id] = (sequence, step);
             if (!_isIntact)
                 return;
@@ -123,16 +125,15 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
     }
 
     /// <summary>Returns the step up to which the copy must have a worker's packets, so that this one leaves no gap.</summary>
-    private long PrecedingStep(ulong worker, ushort sequence, long step, uint newSteps)
+    /// <param name="worker">The sender.</param>
+    /// <param name="sequence">The number of the packet.</param>
+    /// <param name="step">Its step.</param>
+    /// <param name="stepsBefore">The steps for which the sender's earlier packets have stood.</param>
+    private long PrecedingStep(ulong worker, ushort sequence, long step, long stepsBefore)
     {
-        bool hasHeardWorker = _lastPackets.TryGetValue(worker, out (ushort Sequence, long Step) last);
-        if (hasHeardWorker && sequence == (ushort)(last.Sequence + 1))
-            return last.Step;
-        if (!hasHeardWorker && newSteps > 0)
-            return step - newSteps;
-
-        // The previous packet has not arrived. A step can have several packets, so it may even belong to this step.
-        return step + 1;
+        if (!_lastPackets.TryGetValue(worker, out (ushort Sequence, long Step) last))
+            return stepsBefore;
+        return sequence == (ushort)(last.Sequence + 1) ? last.Step : step;
     }
 
     private void Begin(Snapshot anchor, ModelVersion version, Ledger ledger)
@@ -178,8 +179,10 @@ internal sealed class AnchorFollower(WorkerContext context, OneWayMethod method)
         ModelVersion version = _target!.Version;
         var messages = new WireReader(packet);
         ModelInfo theirs = PacketFormat.ReadStatus(ref messages, _packetLedger);
-        bool isOtherModel = theirs.Version.Loads != version.Loads || theirs.Version.InitialWeights.DifferFrom(version.InitialWeights);
-        if (isOtherModel || origin.Follows > _heard.Steps[origin.Counter])
+
+        // After more steps than that without a listener, the sender's anchor has progress that no packet will carry.
+        bool hasGap = origin.Follows - _heard.Steps[origin.Counter] > PeerPresence.MaxOutageSteps;
+        if (hasGap || !theirs.Version.HasStartOf(version))
             return false;
         if (!TryReceive(origin, messages))
             return false;

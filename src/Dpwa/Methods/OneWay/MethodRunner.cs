@@ -97,8 +97,11 @@ internal sealed class MethodRunner
     /// <inheritdoc cref="Publisher.IsConnecting"/>
     public bool IsConnecting { get => _publisher.IsConnecting; set => _publisher.IsConnecting = value; }
 
+    /// <inheritdoc cref="Publisher.HasListeners"/>
+    public bool HasListeners => _publisher.HasListeners;
+
     /// <summary>Whether the anchor follows the weights, so that their updates are never published.</summary>
-    public bool IsAlone => Workers == 1 && OutageSteps == 0 && !IsConnecting;
+    public bool IsAlone => !HasListeners && OutageSteps == 0 && !IsConnecting;
 
     /// <inheritdoc cref="PendingChanges.NeedsHost"/>
     public bool NeedsHost => _pending.NeedsHost;
@@ -469,7 +472,7 @@ internal sealed class MethodRunner
         block.Budget = _schedule.TakeBudget(index, isIdle);
         if (isPrivate || IsAlone)
             elements.CopyTo(block.Elements);
-        else if (block.Workers > 1 && !IsConnecting)
+        else if (_publisher.HasReceivers)
             CallVisit(block, weights);
     }
 

@@ -11,7 +11,7 @@ namespace Dpwa.Methods.OneWay;
 /// <remarks>
 /// A shared anchor publishes each update only once. So updates are held back while the peers connect, and during a short outage.
 /// After a longer one, the anchor follows the weights without publishing them, and becomes <i>private</i>: it has progress that
-/// the peers' anchors lack, which the final merge must know.
+/// the peers' anchors lack, which the final merge must know. A worker without peers goes on publishing to a relay that keeps the model.
 /// </remarks>
 internal sealed class PeerPresence(
     WorkerContext context, Heartbeats heartbeats, ReplicaLedgers ledgers, MethodRunner runner, bool sharesAnchor)
@@ -83,20 +83,17 @@ internal sealed class PeerPresence(
         if (runner.IsConnecting)
             runner.IsConnecting = AwaitsPeers(neighbors);
 
-        if (runner.Workers > 1)
-        {
-            _stepsAlone = Math.Max(_stepsAlone - 1, 0);
+        _stepsAlone = Math.Clamp(_stepsAlone + (runner.Workers > 1 ? -1 : 1), 0, StepsToMix);
+        if (runner.HasListeners)
             ExpectPeers();
-        }
         else
-        {
-            _stepsAlone = Math.Min(_stepsAlone + 1, StepsToMix);
             CountOutageStep();
-        }
 
+        // The peers' anchors also lack what has been published only to the relay.
+        bool feedsOnlyRelay = runner is { Workers: 1, HasListeners: true, IsConnecting: false };
         if (_stepsAlone == 0)
             IsAnchorPrivate = false;
-        else if (runner.IsAlone)
+        else if (runner.IsAlone || feedsOnlyRelay)
             IsAnchorPrivate = true;
     }
 

@@ -16,7 +16,7 @@ namespace Dpwa.Methods.OneWay;
 /// the packets.
 /// </remarks>
 internal sealed class Publisher(
-    WorkerContext context, ReplicaLedgers ledgers, WorkerPolicies policies, LiveModel live, PeerContacts contacts)
+    WorkerContext context, ReplicaLedgers ledgers, WorkerPolicies policies, LiveModel live, PeerContacts contacts, CopyPriority copies)
 {
     /// <summary>The size at which a packet is sent although its step has more messages.</summary>
     private const int FullPacketBytes = Frame.MaxContent / 4;
@@ -49,6 +49,12 @@ internal sealed class Publisher(
     /// <summary>The number of workers whose messages arrive, plus this one.</summary>
     public int Workers => 1 + (Neighbors?.Sources ?? 0);
 
+    /// <summary>Whether anyone would get this worker's updates: a peer, or a relay that keeps its copy up to date with them.</summary>
+    public bool HasListeners => Workers > 1 || (ledgers.IsSparse && Neighbors is { FeedsRelay: true });
+
+    /// <summary>Whether a packet stands for this worker's latest steps. Otherwise, it holds their updates back.</summary>
+    public bool HasReceivers => HasListeners && !IsConnecting;
+
     /// <summary>Whether the first updates are held back, because some peers have no route to this worker yet.</summary>
     public bool IsConnecting { get; set; }
 
@@ -62,16 +68,25 @@ internal sealed class Publisher(
     public Action<ReadOnlySpan<byte>>? Appended { get; set; }
 
     /// <summary>Whether the links have room for a packet that consists mostly of messages.</summary>
-    public bool HasRoom => Workers == 1 || Budget >= (MinOverheads - 1) * _overhead;
+    public bool HasRoom => !HasListeners || Budget >= (MinOverheads - 1) * _overhead;
 
     /// <summary>The bytes that all messages of the next packet may have.</summary>
-    public double Budget => Math.Max(0, (Neighbors?.Budget(Interval) ?? 0) - _overhead);
+    public double Budget
+    {
+        get
+        {
+            if (Neighbors is not { } neighbors)
+                return 0;
+            TimeSpan interval = Interval;
+            double bytes = neighbors.Budget(interval);
+            if (copies.MaxRate(neighbors.Streams) is { } rate)
+                bytes = Math.Min(bytes, rate * interval.TotalSeconds);
+            return Math.Max(0, bytes - _overhead);
+        }
+    }
 
     /// <summary>The number of steps since the last round of visits, for which the <see cref="Budget"/> is.</summary>
     public long StepsInRound => Math.Clamp(ledgers.Step - _stepOfLastRound, 1, 1000);
-
-    /// <summary>Whether a packet stands for this worker's latest steps. Otherwise, it holds their updates back.</summary>
-    private bool HasReceivers => Workers > 1 && !IsConnecting;
 
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
     private TimeSpan Interval => policies.StepTime * StepsInRound;
@@ -128,7 +143,11 @@ internal sealed class Publisher(
             Flush();
             double seconds = Interval.TotalSeconds;
             if (seconds > 0)
+            {
                 Rate += RateSmoothing * (_bytesInRound / seconds - Rate);
+                copies.Sent(_bytesInRound / seconds);
+            }
+
             _stepOfLastRound = ledgers.Step;
             _bytesInRound = 0;
         }

@@ -111,7 +111,9 @@ internal sealed class SparseGossip(long modelSize, Func<double>? beta1Phase = nu
         float many = Math.Clamp((block.Workers - FewWorkers) / (ManyWorkers - FewWorkers), 0, 1) * Beta1Phase;
         float pull = float.Lerp(Beta1Phase > 0 ? PullOfAdam : Pull, PullOfMany, many);
         float kept = MathF.Exp(-pull * state.ValuesHeard / block.Length);
-        float lead = Math.Max(many * (GainOfMany - 1), (float)(LeadOfLink?.Invoke() ?? 0));
+
+        // A lead makes up for the pull. A worker that publishes only to a relay has none, and must train as one process does.
+        float lead = block.Workers == 1 ? 0 : Math.Max(many * (GainOfMany - 1), (float)(LeadOfLink?.Invoke() ?? 0));
 
         Span<int> indices = stackalloc int[WeightBlock.MaxLength];
         int chosen = TopK.Select(block.Residual, count, ref state.Threshold, indices);

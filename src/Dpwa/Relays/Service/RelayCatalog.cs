@@ -54,9 +54,10 @@ internal static class RelayCatalog
         listing.Bytes = folder.SizeOf(listing.Name);
         if (file.Exists)
         {
-            DateTime savedAt = File.GetLastWriteTimeUtc(File.Exists(file.Newest) ? file.Newest : file.Previous);
-            listing.AgeSeconds = Math.Max(0, (long)(now.UtcDateTime - savedAt).TotalSeconds);
-            DescribeModel(listing, file.TryDescribe());
+            KeptRun? model = file.TryDescribe();
+            DateTimeOffset time = model?.WeightsTime ?? File.GetLastWriteTimeUtc(File.Exists(file.Newest) ? file.Newest : file.Previous);
+            listing.AgeSeconds = Math.Max(0, (long)(now - time).TotalSeconds);
+            DescribeModel(listing, model);
         }
 
         if (file.IsLost)

@@ -29,7 +29,7 @@ internal sealed class KeptFile(string path)
         var run = KeptRun.Of(file);
         PassiveCopy copy = memoryFor(run.Manifest);
         file.Load([.. LiveTensor.Of(copy.Memory)]);
-        copy.Publish(run.Manifest, run.Info, run.Ledger);
+        copy.Publish(run.Manifest, run.Info, run.Ledger, run.WeightsTime ?? File.GetLastWriteTimeUtc(path));
     }
 
     /// <summary>Writes a copy while messages change it. The ledger is taken first, so the weights have at least what it counts.</summary>

@@ -12,6 +12,9 @@ internal sealed record KeptRun(Manifest Manifest, ModelInfo Info, Ledger Ledger)
 {
     private const string MetadataKey = "dpwa.relay";
 
+    /// <summary>The time at which a worker had these weights; null if the file does not say.</summary>
+    public DateTimeOffset? WeightsTime { get; init; }
+
     /// <summary>The part of the plan that the model contains, from 0 to 1; null if there is no plan, or it is unknown.</summary>
     public double? Progress => Ledger.Plan.Exists ? Ledger.Coverage : null;
 
@@ -39,11 +42,19 @@ internal sealed record KeptRun(Manifest Manifest, ModelInfo Info, Ledger Ledger)
     public KeyValuePair<string, string> ToMetadata()
     {
         var fields = new Schema.KeptRun { Manifest = Manifest.ToSchema(), Info = Info.ToSchema(), Ledger = Ledger.ToSchema() };
+        if (WeightsTime is { } time)
+            fields.WeightsUnixSeconds = time.ToUnixTimeSeconds();
         return KeyValuePair.Create(MetadataKey, Protobuf.EncodeBase64(fields));
     }
 
-    private static KeptRun From(Schema.KeptRun fields) =>
-        new(Manifest.From(fields.Manifest), ModelInfo.From(fields.Info), LedgerSchema.From(fields.Ledger));
+    private static KeptRun From(Schema.KeptRun fields)
+    {
+        long seconds = Untrusted.Number(fields.WeightsUnixSeconds, DateTimeOffset.MaxValue.ToUnixTimeSeconds());
+        return new KeptRun(Manifest.From(fields.Manifest), ModelInfo.From(fields.Info), LedgerSchema.From(fields.Ledger))
+        {
+            WeightsTime = fields.HasWeightsUnixSeconds ? DateTimeOffset.FromUnixTimeSeconds(seconds) : null,
+        };
+    }
 
     /// <summary>Describes a file by its tensors alone, which the safetensors format lists whichever version has written it.</summary>
     private static KeptRun WeightsOf(CheckpointFile file)

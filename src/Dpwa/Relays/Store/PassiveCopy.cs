@@ -36,6 +36,9 @@ internal sealed class PassiveCopy
 
     public Manifest Manifest { get; set; }
 
+    /// <inheritdoc cref="KeptRun.WeightsTime"/>
+    public DateTimeOffset? WeightsTime { get; set; }
+
     public ReplicaLedgers Ledgers { get; }
 
     public Replica Replica { get; }
@@ -59,7 +62,7 @@ internal sealed class PassiveCopy
         }
     }
 
-    public KeptRun Run => new(Manifest, Ledgers.Info, Ledger);
+    public KeptRun Run => new(Manifest, Ledgers.Info, Ledger) { WeightsTime = WeightsTime };
 
     /// <inheritdoc cref="KeptRun.Description"/>
     public string Description => Run.Description;
@@ -85,13 +88,14 @@ internal sealed class PassiveCopy
     }
 
     /// <summary>Gives out the model that has been written into the memory.</summary>
-    public void Publish(Manifest manifest, in ModelInfo info, Ledger ledger)
+    public void Publish(Manifest manifest, in ModelInfo info, Ledger ledger, DateTimeOffset? weightsTime)
     {
         // A mean contains its saver's unsent updates. This copy is given out as an anchor, whose ledger would list them as missing.
         if (manifest.Offer.IsMerged)
             ledger.Unsent.Clear();
 
         Manifest = manifest;
+        WeightsTime = weightsTime;
         Ledgers.JoinedLate((long)info.Clock);
         Replica.AwaitAnchor();
         Replica.Commit(new(ExchangeAction.Adopt), Memory.Incoming, info, ledger, own: null, evidence: default);

@@ -1,6 +1,5 @@
 using Dpwa.Membership;
 using Dpwa.Peers;
-using Dpwa.Progress;
 using Dpwa.StateTransfer;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
@@ -8,8 +7,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Relays.Store;
 
-/// <summary>Downloads the model of a worker or a relay as a tool, which the run does not count or wait for.</summary>
-/// <remarks>Unlike a <see cref="Download"/>, it needs no second copy of the model, and no heartbeats to decide when to give up.</remarks>
+/// <summary>Asks a worker or a relay for its model as a tool, which the run does not count or wait for.</summary>
 internal sealed class PullClient : IEndpointOwner, IDisposable
 {
     private readonly RpcEndpoint _client;
@@ -31,6 +29,14 @@ internal sealed class PullClient : IEndpointOwner, IDisposable
 
     public string Source { get; }
 
+    public TimeSpan Timeout => _client.Options.Timeout;
+
+    /// <summary>The time that a fragment should take, and the pause after one that has failed.</summary>
+    public TimeSpan Pause => Timeout / 5;
+
+    /// <summary>The time without progress after which a download is given up.</summary>
+    public TimeSpan Deadline => _client.Deadline;
+
     public async ValueTask<Response<Manifest>> DescribeAsync()
     {
         Response<Manifest> response = await Manifest.FetchAsync(_client, _source).ConfigureAwait(false);
@@ -40,51 +46,11 @@ internal sealed class PullClient : IEndpointOwner, IDisposable
         return response;
     }
 
-    /// <summary>Overwrites a copy that nobody reads, and publishes it. Returns the failure, if any.</summary>
-    /// <remarks>An anchor changes during the download, so the copy gets the ledger that came with the first fragment.</remarks>
-    /// <param name="manifest">The model.</param>
-    /// <param name="copy">The memory.</param>
-    /// <param name="arrived">Called after each fragment, with the bytes so far.</param>
-    /// <param name="isWanted">Returns false to give up.</param>
-    public async ValueTask<Failure> ReadAsync(
-        Manifest manifest, PassiveCopy copy, Action<long, DownloadSource> arrived, Func<bool> isWanted)
+    /// <summary>Returns the source of a <see cref="PassiveDownload"/> into a copy.</summary>
+    public DownloadSource Open(PassiveCopy copy, FetchRequest request)
     {
-        TimeSpan interval = _client.Options.Timeout / 5;
-        TimeSpan progressedAt = _client.Now;
-        var source = new DownloadSource(_client, _client, copy.Replica, _source, new(Sequence: manifest.Sequence), new(interval, _source));
-        _fingerprint = manifest.Layout.Fingerprint;
-        ModelInfo first = default;
-        var ledger = new Ledger();
-        long length = copy.Memory.Length;
-        long start = 0;
-        while (start < length)
-        {
-            var range = new ByteRange(start, Math.Min(length, start + ParameterLayout.Aligned(source.FragmentBytes)));
-            Failure failure = isWanted()
-                ? await source.FetchAsync(range, copy.Memory).ConfigureAwait(false)
-                : new(FailureKind.Leaving, "the download was canceled");
-            await _client.PauseAsync(failure.Exists ? interval : TimeSpan.Zero).ConfigureAwait(false);
-
-            // Retry the fragment after a transient failure, unless nothing has arrived for a whole deadline.
-            if (failure.IsTransient && _client.Now < progressedAt + _client.Deadline)
-                continue;
-            if (failure.Exists)
-                return failure;
-            if (start == 0)
-            {
-                first = source.Info!.Value;
-                ledger.CopyFrom(source.Ledger);
-            }
-
-            start = range.End;
-            progressedAt = _client.Now;
-            arrived(start, source);
-        }
-
-        copy.Publish(manifest with { Offer = manifest.Offer with { ContainedSteps = ledger.ContainedSteps } }, first, ledger);
-        await source.EndAsync().ConfigureAwait(false);
-        await _client.PauseAsync(TimeSpan.Zero).ConfigureAwait(false);
-        return default;
+        _fingerprint = copy.Replica.Layout.Fingerprint;
+        return new DownloadSource(_client, _client, copy.Replica, _source, request, new FragmentSize(Pause, _source));
     }
 
     public void WriteRunHeader(ref WireWriter writer) => new SenderHeader { Fingerprint = _fingerprint }.Write(ref writer);

@@ -43,13 +43,14 @@ internal sealed class RefreshSchedule(TimeSpan minPause)
         _hurriesAgainAt = now + 2 * minPause;
     }
 
-    /// <summary>Notes the progress of the copy. Call it in each tick.</summary>
-    public void Observe(in ModelOffer held, TimeSpan now)
+    /// <summary>Notes the progress of the copy. Call it in each tick. Returns true if the copy has changed.</summary>
+    public bool Observe(in ModelOffer held, TimeSpan now)
     {
         if (held == _lastSeen)
-            return;
+            return false;
         _lastSeen = held;
         _changedAt = now;
+        return true;
     }
 
     /// <summary>Returns true if the copy has recently advanced, and is only a few steps behind a worker's model.</summary>

@@ -2,6 +2,7 @@ using Dpwa.Membership;
 using Dpwa.Methods;
 using Dpwa.Methods.OneWay;
 using Dpwa.Monitoring;
+using Dpwa.Progress;
 using Dpwa.Reconciliation;
 using Dpwa.StateTransfer;
 using Dpwa.Transport;
@@ -17,7 +18,7 @@ namespace Dpwa.Relays.Store;
 /// <para>
 /// Three models are compared, each described by a <see cref="ModelOffer"/>: the one that a worker offers, the one in memory
 /// (<see cref="Held"/>), and the one on the disk (<see cref="Saved"/>). The copy <i>follows</i> while broadcasts update it,
-/// and has a <i>gap</i> once it has missed one. <see cref="Hear"/> and <see cref="AnswerAsync"/> run on the threads of
+/// and has a <i>gap</i> once it has missed many. <see cref="Hear"/> and <see cref="AnswerAsync"/> run on the threads of
 /// connections.
 /// </para>
 /// </remarks>
@@ -50,6 +51,9 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
     /// <summary>The model that was loaded at the start in place of a lost one; otherwise, <see cref="NoModel"/>.</summary>
     private ModelOffer _earlier;
 
+    /// <summary>The part of the model that the download in progress has fetched.</summary>
+    private volatile float _downloaded;
+
     private bool _wasFollowing;
     private bool _isStopped;
     private ModelOffer _saved;
@@ -70,6 +74,8 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
                 _saved = value;
         }
     }
+
+    public double? FirstCopy => Saved == NoModel ? _downloaded : null;
 
     public bool HasUnsaved => Held != Saved || (Held != NoModel && _reports.HasUnsaved);
 
@@ -184,7 +190,8 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
     {
         if (Held == NoModel && Saved != NoModel)
             Restore();
-        _refresh.Observe(Held, endpoint.Now);
+        if (_refresh.Observe(Held, endpoint.Now) && _wasFollowing)
+            _copy!.WeightsTime = endpoint.Time.GetUtcNow();
 
         if (broker.Furthest is not { } furthest)
         {
@@ -198,7 +205,7 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
         if (_wasFollowing && !_follower.IsIntact)
         {
             _refresh.GapFound(endpoint.Now);
-            Log.HasGap(_refresh.Pause.TotalSeconds);
+            Log.HasGap();
             _wasFollowing = false;
         }
 
@@ -238,17 +245,16 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
 
     private async ValueTask SaveWithDescriptionAsync(Supplier worker)
     {
-        using PullClient reader = OpenReader(worker);
-        Manifest? manifest = (await reader.DescribeAsync().ConfigureAwait(false)).Value;
-        UpdateDescription(manifest);
+        using var readers = new WorkerReaders(endpoint, broker);
+        UpdateDescription((await readers.Of(worker).DescribeAsync().ConfigureAwait(false)).Value);
         Save();
     }
 
     /// <summary>Downloads a worker's model. That overwrites the copy, so this is saved first, and restored after a failure.</summary>
     private async ValueTask SaveAndReplaceAsync(Supplier worker)
     {
-        using PullClient reader = OpenReader(worker);
-        Manifest? manifest = (await reader.DescribeAsync().ConfigureAwait(false)).Value;
+        using var readers = new WorkerReaders(endpoint, broker);
+        Manifest? manifest = (await readers.Of(worker).DescribeAsync().ConfigureAwait(false)).Value;
         UpdateDescription(manifest);
         Save();
 
@@ -257,18 +263,17 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
             return;
         try
         {
-            await DownloadAsync(worker, reader, manifest).ConfigureAwait(false);
+            await DownloadAsync(worker, readers, manifest).ConfigureAwait(false);
             _retriesAt = default;
             Save();
         }
         catch (TransportException e)
         {
             Log.Sometimes("download")?.CannotCopyModel(worker.Name, e.Message);
+            _downloaded = 0;
             Restore();
         }
     }
-
-    private PullClient OpenReader(Supplier worker) => new(endpoint, worker.Name, worker.Timeout, () => broker.DialAsync(worker));
 
     /// <summary>While broadcasts update the weights, the description of the run gets old, so take it from a worker's manifest.</summary>
     private void UpdateDescription(Manifest? latest)
@@ -286,18 +291,27 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
             _copy.Manifest = _copy.Manifest with { Run = latest.Run };
     }
 
-    private async ValueTask DownloadAsync(Supplier worker, PullClient reader, Manifest manifest)
+    private async ValueTask DownloadAsync(Supplier worker, WorkerReaders readers, Manifest manifest)
     {
         _follower.Stop();
         bool follows = manifest is { Header.Method: AnnouncedMethod.Sparse, Offer.IsMerged: false };
         if (follows)
-            manifest = await HoldBroadcastsAsync(worker, reader, manifest).ConfigureAwait(false);
+            manifest = await HoldBroadcastsAsync(worker, readers.Of(worker), manifest).ConfigureAwait(false);
 
         while (!TryWithdraw())
             await endpoint.PauseAsync(Tick).ConfigureAwait(false);
         PassiveCopy copy = MemoryFor(manifest);
         TimeSpan began = endpoint.Now;
-        Failure failure = await reader.ReadAsync(manifest, copy, Arrived, () => IsStillWanted(manifest)).ConfigureAwait(false);
+        var download = new PassiveDownload(endpoint, manifest, copy)
+        {
+            IsWanted = () => IsStillWanted(manifest),
+            Arrived = Arrived,
+            Sharers = follows ? () => readers.InTraining(manifest.Offer.Run) : null,
+
+            // Until it has a model of this training, the relay protects nothing.
+            IsUrgent = Saved.Run != manifest.Offer.Run,
+        };
+        Failure failure = await download.RunAsync(readers.Of(worker)).ConfigureAwait(false);
         if (failure.Exists)
             throw new TransportException(failure);
 
@@ -306,7 +320,11 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
         Log.CopiedModel(copy.Description, worker.Name);
         _wasFollowing = follows;
 
-        void Arrived(long bytes, DownloadSource source) => _follower.Arrived(copy.Memory, source.Info!.Value, source.Ledger);
+        void Arrived(long bytes, ModelInfo source, Ledger ledger)
+        {
+            _downloaded = (float)bytes / copy.Memory.Length;
+            _follower.Arrived(copy.Memory, source, ledger);
+        }
     }
 
     /// <summary>Starts to collect the broadcasts that the download may not contain. Returns the manifest to download.</summary>

@@ -40,11 +40,26 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
     private TimeSpan _queueTimeout = context.Options.Timeout;
     private ushort _sequence = (ushort)context.Nonce(count: 0);
     private volatile int _sources;
+    private volatile bool _feedsRelay;
 
     /// <summary>The streams that one decision is about. The list is reused, so that a step allocates nothing.</summary>
     private readonly List<Neighbor> _hops = [];
 
     public int Sources => _sources;
+
+    public int Streams
+    {
+        get
+        {
+            lock (_lock)
+            {
+                List<Neighbor> hops = FindOwnHops();
+                return hops.Count + (_feedsRelay && !hops.Contains(Relay!) ? 1 : 0);
+            }
+        }
+    }
+
+    public bool FeedsRelay => _feedsRelay;
 
     public bool ReachesSources
     {
@@ -163,6 +178,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             neighbor.Sender = new(context, upload, duplex, peer, neighbor.Outbox);
             neighbor.Told = null;
             neighbor.Outbox.ForgetPath();
+            UpdateFeedsRelay();
 
             // The receipt of this first frame gives the round-trip time.
             SendRoutes(neighbor, Routes.None);
@@ -179,6 +195,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             _all[peer].Sender = null;
             _all[peer].Told = null;
             _all[peer].Outbox.Clear();
+            UpdateFeedsRelay();
         }
     }
 
@@ -252,6 +269,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             }
 
             _sources = routed.Count - 1;
+            UpdateFeedsRelay();
             RoundTrip = TimeSpan.FromSeconds(FindOwnHops().Select(RoundTripThrough).DefaultIfEmpty().Max());
         }
     }
@@ -263,8 +281,7 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
             _sequence++;
             ReadOnlySpan<byte> sequence = [(byte)_sequence, (byte)(_sequence >> 8)];
 
-            // A worker without peers publishes no weights, so its ledger would mislead the relay.
-            bool needsRelay = _sources > 0 && (context.Peers.Relay is { Keeps: true } || CountBehindRelay() > 0);
+            bool needsRelay = _feedsRelay || (_sources > 0 && CountBehindRelay() > 0);
             double comparable = LeastComparableBandwidth(FindOwnHops());
             for (int i = 0; i < _all.Count; i++)
             {
@@ -384,13 +401,14 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
     }
 
     /// <summary>Returns the neighbors through which this worker's broadcasts reach peers, in the reused list.</summary>
+    /// <remarks>A relay that only keeps the model sets the pace of a worker that has no peers.</remarks>
     private List<Neighbor> FindOwnHops()
     {
         _hops.Clear();
         for (int i = 0; i < _all.Count; i++)
         {
             Neighbor neighbor = _all.GetValueAtIndex(i);
-            if (neighbor.Sender is not null && (neighbor != Relay || CountBehindRelay() > 0))
+            if (neighbor.Sender is not null && (neighbor != Relay || CountBehindRelay() > 0 || (_feedsRelay && _sources == 0)))
                 _hops.Add(neighbor);
         }
 
@@ -422,6 +440,8 @@ internal sealed class Neighbors(WorkerContext context, Upload upload) : INeighbo
 
         return count;
     }
+
+    private void UpdateFeedsRelay() => _feedsRelay = context.Peers.Relay is { Keeps: true } && Relay is { Sender: not null };
 
     private bool IsDirectSource(ulong peer) => _all[peer].Receivers > 0 && !context.Peers.IsRelay(peer);
 

@@ -455,7 +455,7 @@ public sealed class RelayStoreTests
     [Fact]
     public void A_download_whose_source_is_lost_leaves_the_last_whole_model()
     {
-        using var fleet = new RelayedFleet(workers: 2) { Length = 100_000 };
+        using var fleet = new RelayedFleet(workers: 2, "ad-psgd") { Length = 100_000 };
         PollingWorker first = fleet.Start(0);
         fleet.Cluster.Network.SetRate(0, 100_000);
         fleet.RunUntil(() => fleet.Logs.Of(Copied).Length == 2);
