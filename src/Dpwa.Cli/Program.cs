@@ -39,6 +39,7 @@ internal static partial class Program
     {
         Command dpwa = DpwaCommandLine.Create();
         if (args is ["run", .. var words]) args = dpwa.Subcommands.OfType<RunCommand>().Single().Prepare(words);
+        if (args is ["pull", .. var rest]) args = dpwa.Subcommands.OfType<PullCommand>().Single().Prepare(rest);
 
         // Usually an unset variable of a shell. No option of this command has an empty value; the worker's own arguments may.
         if (args.TakeWhile(argument => argument != "--").Contains(""))

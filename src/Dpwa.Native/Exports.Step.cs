@@ -32,6 +32,13 @@ internal static unsafe partial class Exports
         return true;
     });
 
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_undo_changes")]
+    public static Status UndoChanges(long worker) => OnModel(worker, static own =>
+    {
+        own.Worker.UndoChanges();
+        return true;
+    });
+
     [UnmanagedCallersOnly(EntryPoint = "dpwa_step")]
     public static Status Step(long worker, NativeStep* step) => OnModel(worker, own =>
     {

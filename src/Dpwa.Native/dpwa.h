@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 27
+#define DPWA_ABI 28
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -467,6 +467,10 @@ int32_t dpwa_weights_loaded(int64_t worker);
 /* Checks all tensors, and recovers from a NaN or an infinity at once. Call it before you save a checkpoint, because steps
  * can find such a value a few steps late. It loads the whole model, so skip it if you know that the tensors are finite. */
 int32_t dpwa_restore_if_not_finite(int64_t worker);
+
+/* If the tensors have changed since the last step, restores them from the published weights of sparse gossip. Call it
+ * before the final merge if a signal has interrupted the program, which may have swapped in other weights to evaluate them. */
+int32_t dpwa_undo_changes(int64_t worker);
 
 /* Declares the plan of the run. If you resume, call dpwa_load first. After a final merge, it starts a new run. */
 int32_t dpwa_begin_plan(int64_t worker, const dpwa_plan *plan);

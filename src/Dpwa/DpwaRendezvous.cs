@@ -36,7 +36,7 @@ public sealed class DpwaRendezvous : IAsyncDisposable, IDisposable
     {
         _joined = joined;
         _say = say;
-        _rank = new() { Lost = joined.Lost, Stopped = joined.Stopped, Report = Record };
+        _rank = new() { Lost = joined.Lost, Stopped = joined.Stopped, Report = Record, ExpectsContact = joined.ExpectsContact };
         string name = $"{joined.Options.Scope}-{joined.Names[0]}.yaml";
         _runFile = PublishedConfig.TryWrite(Path.Combine(WorkingDirectory.OrEmpty, PublishedConfig.Folder, name), joined.Options);
         Task watch = joined.WatchAsync(() => _rank.RelayHasModel = true, _released.Token);

@@ -116,6 +116,9 @@ public readonly record struct BootstrapResult(string? Peer, double Clock, long S
     /// <summary>The reason why the worker must not train at all, or null.</summary>
     internal string? Refusal { get; init; }
 
+    /// <summary>The steps of a model with progress worth keeping that the worker has failed to copy; 0 if there was none.</summary>
+    internal long MissedSteps { get; init; }
+
     /// <summary>Whether the moving averages in the copy are older than its weights.</summary>
     internal bool HasStaleAverages { get; init; }
 }

@@ -1,7 +1,9 @@
 using System.CommandLine;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
+using Dpwa.Cli.Run;
 using Dpwa.Configuration;
+using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Peers;
 using Dpwa.Ranks;
@@ -18,7 +20,7 @@ using Spectre.Console;
 
 namespace Dpwa.Cli.Commands;
 
-/// <summary>The command <c>dpwa pull</c>, which saves the model of a run as a safetensors file.</summary>
+/// <summary>The command <c>dpwa pull</c>, which saves the model of a run as a safetensors file, or gives it to a program.</summary>
 /// <remarks>
 /// The command authenticates with the token's key, but takes no rank. It asks the token's addresses for their manifests,
 /// which describe the models that they offer, and downloads the most advanced one. A source may leave or replace its model
@@ -33,36 +35,91 @@ internal sealed class PullCommand : DpwaCommand
     private readonly Argument<string?> _file =
         new("FILE") { Description = "The safetensors file to write.", Arity = ArgumentArity.ZeroOrOne };
     private readonly Option<string?> _run = CommonOptions.RunName("Name of the run, as given to 'dpwa run'.");
+    private readonly Option<string?> _config =
+        CommonOptions.Value<string?>("--config", "FILE", "Configuration file for PROGRAM. [default: dpwa.yaml if it exists]");
+
+    /// <summary>The program and its arguments; null to write a file.</summary>
+    private string[]? _program;
 
     public PullCommand()
         : base(
             "pull",
-            "Download the present or the final weights from the relay or a worker.",
+            "Download a run's weights. With '-- PROGRAM ARGS' in place of FILE, let your program write the final model.",
             "dpwa pull token.txt model.safetensors",
-            "dpwa pull --run lora-r16 model.safetensors")
+            "dpwa pull --run lora-r16 model.safetensors",
+            "dpwa pull token.txt -- python train.py --epochs 3")
     {
         Add(_token);
         Add(_file);
         Add(_run);
+        Add(_config);
+    }
+
+    /// <summary>Takes the words after <c>dpwa pull</c>, and returns the parser's arguments, which lack the program.</summary>
+    public string[] Prepare(string[] words)
+    {
+        int dashes = words.IndexOf(LaunchArguments.Dashes);
+        _program = dashes < 0 ? null : words[(dashes + 1)..];
+        return [Name, .. dashes < 0 ? words : words[..dashes]];
     }
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        // A single argument is the file.
         string? first = arguments.GetValue(_token);
         string? second = arguments.GetValue(_file);
+        string run = arguments.GetValue(_run) ?? "";
+        if (_program is not null)
+        {
+            if (_program is [] || second is not null)
+                throw new LaunchException("Pass either a file or a program, as in 'dpwa pull TOKEN -- python train.py'.");
+            JoinToken ofProgram = TokenArgument.Read(first, "'dpwa pull'");
+            using var pulled = new PulledRun(_program, arguments.GetValue(_config));
+            bool hasModel = await TryPullAsync(ofProgram, run, RequireFinal, (copy, source) => Store(copy, source, pulled.Model));
+            return hasModel ? await pulled.RunAsync(ct) : ExitCode.Failed;
+        }
+
+        // A single argument is the file.
         string path = second ?? first ?? "";
-        string name = $"{RelayHost.PullPrefix}{Guid.NewGuid():N}";
         if (Path.GetExtension(path) != ".safetensors")
-            throw new LaunchException("The last argument must name a safetensors file, as in 'dpwa pull TOKEN model.safetensors'.");
+        {
+            throw new LaunchException("The last argument must name a safetensors file, as in 'dpwa pull TOKEN model.safetensors'. "
+                + "To let your program write its own files, use 'dpwa pull TOKEN -- PROGRAM ARGS'.");
+        }
+
         JoinToken token = TokenArgument.Read(second is null ? null : first, "'dpwa pull'");
         RequireWritable(path);
+        bool isSaved = await TryPullAsync(token, run, check: static _ => { }, (copy, source) => Export(copy, source, path, run));
+        return isSaved ? ExitCode.Ok : ExitCode.Failed;
+    }
 
-        var options = new DpwaOptions { Cluster = token.Cluster, Run = arguments.GetValue(_run) ?? "", Timeout = TimeSpan.FromSeconds(10) };
-        await using var host = new SocketHost(options, token.Mint(name));
-        var ownAddress = new WorkerAddress(name, Host: "", Port: 0);
-        var self = new RpcEndpoint(ownAddress, options, new PeerList([]), new Random(), incarnation: 0, host, WorkerLog.Of(options));
-        return await PullAsync(self, token, path);
+    /// <exception cref="LaunchException">No program can finish with the model.</exception>
+    private static void RequireFinal(Manifest manifest)
+    {
+        const string remedy = "To get its present weights, use 'dpwa pull TOKEN model.safetensors'.";
+        if (manifest.IsWeightsOnly) throw new LaunchException($"Cannot run the program: {Manifest.WhyWeightsOnly}.");
+        if (!manifest.Offer.IsFinal)
+            throw new LaunchException($"Cannot run the program: the run is unfinished, so it has no final model yet. {remedy}");
+        if (manifest.Offer.Run > 1)
+            throw new LaunchException($"Cannot run the program: it trains several times, and the run has only its last model. {remedy}");
+    }
+
+    private static void Store(PassiveCopy copy, PullClient source, PulledModel model)
+    {
+        model.File.Save(copy);
+        Console.Out.WriteLine($"Downloaded {copy.Description} from {NameOf(source)}.");
+    }
+
+    private static void Export(PassiveCopy copy, PullClient source, string path, string run)
+    {
+        copy.Export(path);
+        Manifest manifest = copy.Manifest;
+        Console.Out.WriteLine($"Saved {copy.Description} from {NameOf(source)} to {path}.");
+        if (!manifest.Offer.IsFinal && !manifest.IsOrphaned && source.Source == Relay.Name)
+            Console.Out.WriteLine("The run goes on, and its workers may be ahead of the relay's copy.");
+        if (!copy.Ledger.Plan.Exists || manifest.Offer.Run > 1) return;
+        string when = manifest.Offer.IsFinal ? "" : " once the run is complete";
+        string command = run is "" ? "dpwa pull TOKEN" : $"dpwa pull TOKEN --run {run}";
+        Console.Out.WriteLine($"To get your program's own files{when}: {command} -- PROGRAM ARGS");
     }
 
     /// <summary>Checks that a file can be written, before the download. Missing folders are created.</summary>
@@ -81,13 +138,23 @@ internal sealed class PullCommand : DpwaCommand
         }
     }
 
-    /// <summary>Downloads the model to a file, with retries, and returns the exit code.</summary>
-    private static async Task<int> PullAsync(RpcEndpoint self, JoinToken token, string path)
+    /// <summary>Downloads the model of a run, with retries. Returns false if all have failed.</summary>
+    /// <param name="token">The token.</param>
+    /// <param name="run">The name of the run.</param>
+    /// <param name="check">Throws if a model is not worth its download.</param>
+    /// <param name="use">Receives the model, and its source.</param>
+    private static async Task<bool> TryPullAsync(JoinToken token, string run, Action<Manifest> check, Action<PassiveCopy, PullClient> use)
     {
+        string name = $"{RelayHost.PullPrefix}{Guid.NewGuid():N}";
+        var options = new DpwaOptions { Cluster = token.Cluster, Run = run, Timeout = TimeSpan.FromSeconds(10) };
+        await using var host = new SocketHost(options, token.Mint(name));
+        var ownAddress = new WorkerAddress(name, Host: "", Port: 0);
+        var self = new RpcEndpoint(ownAddress, options, new PeerList([]), new Random(), incarnation: 0, host, WorkerLog.Of(options));
         PassiveCopy? copy = null;
         for (int attempt = 1; attempt <= MaxAttempts; attempt++)
         {
             (PullClient reader, Manifest manifest) = await FindSourceAsync(self, token);
+            check(manifest);
             if (copy is null || copy.Manifest.Layout.Fingerprint != manifest.Layout.Fingerprint) copy = new PassiveCopy(self, manifest);
 
             Failure failure = await DownloadAsync(self, reader, manifest, copy);
@@ -98,16 +165,13 @@ internal sealed class PullCommand : DpwaCommand
                 continue;
             }
 
-            copy.Export(path);
-            Console.Out.WriteLine($"Saved {copy.Description} from {NameOf(reader)} to {path}.");
-            if (!manifest.Offer.IsFinal && !manifest.IsOrphaned && reader.Source == Relay.Name)
-                Console.Out.WriteLine("The run goes on, and its workers may be ahead of the relay's copy.");
+            use(copy, reader);
             if (manifest.Infinite is not "")
                 Screen.PrintErrors($"The model's infinities, such as those in {manifest.Infinite}, are finite in the file. Restore them.");
-            return ExitCode.Ok;
+            return true;
         }
 
-        return ExitCode.Failed;
+        return false;
     }
 
     /// <summary>Returns the source with the most advanced model. Workers behind a relay are asked only if the relay has none.</summary>
@@ -129,9 +193,7 @@ internal sealed class PullCommand : DpwaCommand
                         await ConsiderSourceAsync(worker, () => client.OpenCircuitAsync(worker));
                 }
 
-                string run = self.Options.Run is "" ? "the run" : Words.Run(self.Options.Run);
-                why ??= $"{run} has no model yet. A relay with --keep gets one after the first steps. To see which runs it has, use "
-                    + "'dpwa runs', and select a named one with --run.";
+                why ??= best is null ? await ExplainNoModelAsync(self, address) : null;
             }
             catch (TransportException e)
             {
@@ -154,6 +216,17 @@ internal sealed class PullCommand : DpwaCommand
                 best = (reader, manifest);
             return response.IsSuccess;
         }
+    }
+
+    private static async Task<string> ExplainNoModelAsync(RpcEndpoint self, WorkerAddress address)
+    {
+        using var query = new WorkerQuery(self.Host, self.Name, address, self.Options);
+        RosterAnswer roster = await query.AskAsync(RosterRequest.OnlyAsks);
+        string run = self.Options.Run is "" ? "the run" : Words.Run(self.Options.Run);
+        if (roster is { Machines: [], Occupant: [_, ..] other })
+            return $"{run} has no model, but {Words.Run(other)} is training. To pull that one, add --run {other}.";
+        return $"{run} has no model yet. A relay with --keep gets one after the first steps. To see which runs it has, use 'dpwa runs', "
+            + "and select a named one with --run.";
     }
 
     /// <summary>Weights of unknown progress are better than none, but any model that has been trained is better still.</summary>

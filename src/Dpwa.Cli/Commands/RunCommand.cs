@@ -71,7 +71,8 @@ internal sealed class RunCommand : DpwaCommand
         .AcceptOnlyFromAmong("never", OnFailure);
     private readonly Option<double?> _grace = Value<double?>(
         "--grace", "SECONDS",
-        "Time that workers get to shut down before they are killed. [default: 120, or 600 under a scheduler]").AtLeast(0).AtMostADay();
+        "Time that workers get to shut down. [default: 120, or 600 under a scheduler, and longer for an upload to the relay]")
+        .AtLeast(0).AtMostADay();
     private readonly Option<bool> _noPin = Flag("--no-pin", "Do not pin each worker to its own CPUs.");
     private readonly Option<bool> _noStagger = Flag("--no-stagger", "Do not let the first worker prepare the data before the others.");
     private readonly Option<bool> _verbose = Flag("--verbose", "Also show debug messages, every progress bar and the whole summary.");
@@ -240,7 +241,10 @@ internal sealed class RunCommand : DpwaCommand
             Staggers: !arguments.GetValue(_noStagger) && Environment.GetEnvironmentVariable("DPWA_STAGGER") is not "0",
             InBackground: arguments.GetValue(_background),
             PrintsJson: arguments.GetValue(_json),
-            IsVerbose: arguments.GetValue(_verbose));
+            IsVerbose: arguments.GetValue(_verbose))
+        {
+            WaitsForUpload = arguments.GetValue(_grace) is null,
+        };
     }
 
     /// <summary>Returns the worker that a scheduler has assigned to this process; null if there is no scheduler.</summary>

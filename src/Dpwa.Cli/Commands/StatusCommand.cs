@@ -50,6 +50,9 @@ internal sealed class StatusCommand : DpwaCommand
             view = view with { Absence = end };
         if (arguments.GetValue(_json)) Json.Print(ViewJson.Of(view, run.Config));
         else Print(view, IsStarting(view, run.Config));
+        double? firstCopy = run.Watch.Remote?.Answers.Max(answer => answer.FirstCopy);
+        if (firstCopy is { } share && view.Running.Any() && !arguments.GetValue(_json))
+            Console.Out.WriteLine($"The relay has no copy of the model yet. Its first one is at {Math.Floor(100 * share)} %.");
 
         WorkerView[] expected = [.. view.Workers.Where(worker => !worker.IsVacant)];
         bool isWell = expected is not [] && expected.All(worker => worker.State is WatchState.Running or WatchState.Left);

@@ -41,7 +41,7 @@ internal static class CatalogTable
         Table table = new Table().Border(TableBorder.None);
         foreach (string header in (string[])["run", "state"])
             table.AddColumn(Column(header, Justify.Left));
-        foreach (string header in (string[])["workers", "progress", "steps", "size", "saved"])
+        foreach (string header in (string[])["workers", "progress", "steps", "size", "weights"])
             table.AddColumn(Column(header, Justify.Right));
         foreach (RunListing run in list.Runs)
         {

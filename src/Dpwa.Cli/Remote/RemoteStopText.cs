@@ -9,8 +9,8 @@ internal sealed class RemoteStopText(RemoteRun run, IReadOnlyList<RosterEntry> m
 {
     private readonly Ansi _out = Ansi.OnOutput;
 
-    /// <summary>This is read at the start, because the addresses may be gone at the end.</summary>
-    private readonly bool _relayHasModel = run.Answers.Any(answer => answer.HasModel);
+    /// <summary>This is also read at the start, because the addresses may be gone at the end.</summary>
+    private readonly bool _relayHadModel = run.Answers.Any(answer => answer.HasModel);
 
     public void PrintStart()
     {
@@ -40,10 +40,10 @@ internal sealed class RemoteStopText(RemoteRun run, IReadOnlyList<RosterEntry> m
         }
 
         Console.Out.WriteLine($"Stopped {results.Count - silent.Length} of {Screen.Plural(results.Count, "machine")}.");
-        if (_relayHasModel)
+        if (_relayHadModel || run.Answers.Any(answer => answer.HasModel))
         {
             Console.Out.WriteLine("To continue the run, start the same 'dpwa run' commands again.");
-            Console.Out.WriteLine("The steps after the relay's last copy are then repeated. See 'dpwa runs'.");
+            Console.Out.WriteLine("'dpwa runs' shows the progress of the relay's model.");
         }
         else
         {

@@ -15,7 +15,7 @@ internal enum StopOutcome
 
 /// <summary>Carries out <c>dpwa stop</c>: finds the supervisor of a run by its <see cref="LaunchRecord"/>, and signals it.</summary>
 /// <remarks>
-/// The supervisor is the process of <c>dpwa run</c>. Stopping escalates in three steps: SIGTERM lets the workers save,
+/// The supervisor is the process of <c>dpwa run</c>. Stopping escalates in three steps: SIGTERM asks the workers to exit,
 /// SIGQUIT makes the supervisor kill them, and finally this process kills what is left. If the supervisor is already dead,
 /// its workers are found by the run's id in their environment.
 /// </remarks>
@@ -50,14 +50,14 @@ internal static class LaunchStopper
 
         if (grace != TimeSpan.Zero && (!run.IsOver || processes.CountAlive() > 0))
         {
-            say?.Invoke($"Waiting up to {(grace ?? runGrace).TotalSeconds:0.#} s for the workers to save and exit. "
+            say?.Invoke($"Waiting up to {(grace ?? runGrace).TotalSeconds:0.#} s for the workers to exit. "
                 + "To kill them now, run 'dpwa stop --grace 0'.");
         }
 
         if (!run.IsOver) run.MarkStopCommand();
         StopOutcome outcome = run.IsOver
             ? await CleanUpAsync(processes, grace ?? runGrace)
-            : await StopSupervisorAsync(run, processes, grace ?? (runGrace + SupervisorMargin));
+            : await StopSupervisorAsync(run, processes, grace, say);
 
         // A supervisor that was killed leaves its record.
         if (run.IsOver) run.Delete(directory);
@@ -72,9 +72,11 @@ internal static class LaunchStopper
         return outcome;
     }
 
-    private static async Task<StopOutcome> StopSupervisorAsync(LaunchRecord run, MarkedTree processes, TimeSpan limit)
+    private static async Task<StopOutcome> StopSupervisorAsync(LaunchRecord run, MarkedTree processes, TimeSpan? grace, Action<string>? say)
     {
-        bool hasStopped = await SignalAndWaitAsync(run, PosixSignal.SIGTERM, limit);
+        bool hasStopped = grace is { } limit
+            ? await SignalAndWaitAsync(run, PosixSignal.SIGTERM, limit)
+            : await SignalAndFollowAsync(run, say);
         if (hasStopped) return StopOutcome.Stopped;
 
         // Ask the supervisor to kill its workers. If that fails too, kill everything.
@@ -82,6 +84,23 @@ internal static class LaunchStopper
         if (!hasQuit) run.Supervisor.Kill(SupervisorMargin);
         processes.Kill();
         return StopOutcome.Forced;
+    }
+
+    /// <summary>Asks the supervisor to stop, and returns true if it ends within its grace period, or after an upload.</summary>
+    private static async Task<bool> SignalAndFollowAsync(LaunchRecord run, Action<string>? say)
+    {
+        TimeProvider time = TimeProvider.System;
+        long start = time.GetTimestamp();
+        var upload = new UploadWatch(run.Reports, time);
+        bool hasStopped = await SignalAndWaitAsync(run, PosixSignal.SIGTERM, SupervisorMargin);
+        while (!hasStopped)
+        {
+            if (upload.Poll() is { } share) say?.Invoke($"A worker is uploading the model to the relay: {Math.Floor(100 * share)} %");
+            else if (time.GetElapsedTime(start).TotalSeconds >= run.GraceSeconds + SupervisorMargin.TotalSeconds) return false;
+            hasStopped = await ProcessTree.WaitAsync(() => !run.Supervisor.IsAlive, SupervisorMargin);
+        }
+
+        return true;
     }
 
     /// <summary>Sends a signal to the supervisor, and returns true if it ends in time.</summary>

@@ -16,6 +16,9 @@ namespace Dpwa.Cli.Run;
 internal sealed record SupervisorOptions(
     TimeSpan Grace, bool IsUnderScheduler, TimeSpan? RestartDelay, bool Staggers, bool InBackground, bool PrintsJson, bool IsVerbose)
 {
+    /// <inheritdoc cref="WorkerGroup.WaitsForUpload"/>
+    public bool WaitsForUpload { get; init; }
+
     /// <summary>Creates a printer of events for this process's present standard output.</summary>
     public Action<LaunchEvent> NewOutput() => PrintsJson ? LaunchJson.Show : new LaunchText(IsVerbose).Show;
 }
@@ -92,6 +95,7 @@ internal sealed class LaunchSupervisor(
             OnEnd = claims.Release,
             RestartDelay = options.RestartDelay,
             Grace = options.Grace,
+            WaitsForUpload = options.WaitsForUpload,
             IsUnderScheduler = options.IsUnderScheduler,
             FirstRestartCount = joined?.EarlierStarts ?? 0,
             OnStart = restartCount => joined?.RecordStart(restartCount),
@@ -135,6 +139,11 @@ internal sealed class LaunchSupervisor(
         List<Task> watchers = [];
         if (joined is not null) watchers.Add(StopOnOrderAsync(joined, group, ended.Token));
         if (joined is not null) await joined.MeetAsync(text => group.Raise(Notice.Waiting(text)), group.Stopping);
+        if (joined is { ExpectsContact: true })
+        {
+            foreach (string name in joined.Names) group.Reports?.Mark(name, WorkerMark.ExpectsContact);
+        }
+
         using IDisposable housekeeping = Housekeeping.Start();
         if (joined is not null) watchers.Add(joined.WatchAsync(() => MarkKeptModel(joined, group), ended.Token));
         if (!options.PrintsJson) watchers.Add(ProgressWatch.RunAsync(plan, what => group.Raise(what), ended.Token));
@@ -186,7 +195,7 @@ internal sealed class LaunchSupervisor(
         else if (run.Stopped.IsCompleted)
             Show(new Notice("stoppedByUser", $"{DpwaJoinException.StoppedBy(await run.Stopped).Message} {HowToContinue(run)}"));
         else if (run.RelayHasModel && signals.ExitCode is not null)
-            Show(Notice.Waiting("Run the same command to continue from a live worker, or from the relay's copy, which may be older."));
+            Show(Notice.Waiting("Run the same command to continue from a live worker, or from the relay's copy."));
 
         // SIGTERM alone may be a preemption, after which a replacement must be admitted even if its data differ.
         bool isStoppedByUser = group.StopSignal == Libc.SigInt || directory.Record.HasStopCommand || run.Stopped.IsCompleted;

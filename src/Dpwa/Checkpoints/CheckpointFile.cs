@@ -187,6 +187,18 @@ internal sealed class CheckpointFile : IDisposable
     /// failed since the file was verified.</exception>
     public void Load(IReadOnlyCollection<LiveTensor> tensors, Predicate<string>? ignores = null)
     {
+        if (FindMismatch(tensors, ignores) is { } mismatch)
+            throw new DpwaCheckpointException($"The checkpoint '{Location}' cannot be loaded: {mismatch}. Nothing was changed.");
+        foreach (LiveTensor tensor in tensors)
+        {
+            _file.Position = _offsets[tensor.Stored.Name];
+            tensor.Load(Fill);
+        }
+    }
+
+    /// <summary>Returns the reasons why <see cref="Load"/> would fail for some tensors; null if there are none.</summary>
+    public string? FindMismatch(IReadOnlyCollection<LiveTensor> tensors, Predicate<string>? ignores = null)
+    {
         var left = Tensors.ToDictionary(tensor => tensor.Name, StringComparer.Ordinal);
         foreach (StoredTensor expected in tensors.Select(tensor => tensor.Stored))
         {
@@ -202,18 +214,10 @@ internal sealed class CheckpointFile : IDisposable
                 Refuse($"unexpected tensor {tensor}");
         }
 
-        if (_problems.Count > 0)
-        {
-            string more = _problems.Count > MaxProblems ? $"; and {_problems.Count - MaxProblems} more" : "";
-            string problems = string.Join("; ", _problems.Take(MaxProblems).Select(UntrustedText.Printable));
-            throw new DpwaCheckpointException($"The checkpoint '{Location}' cannot be loaded: {problems}{more}. Nothing was changed.");
-        }
-
-        foreach (LiveTensor tensor in tensors)
-        {
-            _file.Position = _offsets[tensor.Stored.Name];
-            tensor.Load(Fill);
-        }
+        if (_problems.Count == 0)
+            return null;
+        string more = _problems.Count > MaxProblems ? $"; and {_problems.Count - MaxProblems} more" : "";
+        return string.Join("; ", _problems.Take(MaxProblems).Select(UntrustedText.Printable)) + more;
     }
 
     /// <summary>Reads the first elements of a tensor.</summary>

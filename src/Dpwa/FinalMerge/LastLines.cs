@@ -27,7 +27,9 @@ internal static class LastLines
     /// <summary>Even a tiny model takes a few requests to reach the relay.</summary>
     private static readonly TimeSpan MinShownUpload = TimeSpan.FromSeconds(3);
 
-    public static IEnumerable<MessageLine> Of(RunSummary run)
+    /// <param name="run">The summary.</param>
+    /// <param name="isSaverElsewhere">true if the lines are for another machine than the saver's.</param>
+    public static IEnumerable<MessageLine> Of(RunSummary run, bool isSaverElsewhere = false)
     {
         bool isDone = run.Outcome is RunOutcome.Completed or RunOutcome.Finished;
         if (!isDone)
@@ -42,10 +44,16 @@ internal static class LastLines
         yield return Information(string.Join("; ", Facts(run)));
         foreach (string warning in Absences(run).Concat(Warnings(run)))
             yield return Warning(warning);
-        foreach (MessageLine line in WhereModelIs(run))
+        if (run is { KeptAs: not null, IsFinal: true } && !isSaverElsewhere)
+            yield return Information($"To get the relay's copy: {Pull(run)} model.safetensors");
+        foreach (MessageLine line in WhereModelIs(run, isSaverElsewhere))
             yield return line;
-        if (run is { KeptAs: { } name, IsFinal: true })
-            yield return Information($"To get the relay's copy: dpwa pull TOKEN model.safetensors{(name is "" ? "" : $" --run {name}")}");
+
+        // Machines with a token rarely share a disk.
+        if (!isSaverElsewhere || run is not { HasSpareRanks: true, IsFinal: true, HaveSavesFailed: false })
+            yield break;
+        string how = run.KeptAs is null ? "Copy them from there." : $"To get them here: {Pull(run)} -- PROGRAM ARGS";
+        yield return Information($"The files are on {HostOfSaver(run) ?? $"the machine of {run.SavedBy}"}. {how}");
     }
 
     /// <summary>Returns what the other workers have added to the fastest one; null if that is not known.</summary>
@@ -82,7 +90,7 @@ internal static class LastLines
             yield return warning;
     }
 
-    public static IEnumerable<MessageLine> WhereModelIs(RunSummary run)
+    public static IEnumerable<MessageLine> WhereModelIs(RunSummary run, bool isSaverElsewhere = false)
     {
         if (run.SavedTo is not null)
         {
@@ -98,7 +106,8 @@ internal static class LastLines
         {
             // Programs may save with functions of which Dpwa learns nothing.
             string copy = run.RescueFile is null ? "" : $"; a copy is in {run.RescueFile}";
-            yield return Information($"{Saver(run)} passed {run.ModelName} to your program{copy}");
+            string program = isSaverElsewhere ? "its own program" : "your program";
+            yield return Information($"{Saver(run)} passed {run.ModelName} to {program}{copy}");
         }
     }
 
@@ -182,13 +191,18 @@ internal static class LastLines
         }
     }
 
-    /// <summary>Returns the saver's name, and its machine if the run has several.</summary>
+    /// <summary>Returns the saver's name, and its machine if the run has several, or a token.</summary>
     private static string Saver(RunSummary run)
     {
-        string? host = run.Workers.FirstOrDefault(worker => worker.Name == run.SavedBy)?.Host;
-        bool hasOtherHost = run.Workers.Any(worker => worker.Host is not "" && worker.Host != host);
-        return hasOtherHost && host is [_, ..] ? $"{run.SavedBy} on {host}" : $"{run.SavedBy}";
+        string? host = HostOfSaver(run);
+        bool hasOtherHost = run.HasSpareRanks || run.Workers.Any(worker => worker.Host is not "" && worker.Host != host);
+        return hasOtherHost && host is not null ? $"{run.SavedBy} on {host}" : $"{run.SavedBy}";
     }
+
+    private static string? HostOfSaver(RunSummary run) =>
+        run.Workers.FirstOrDefault(worker => worker.Name == run.SavedBy && worker.Host is not "")?.Host;
+
+    private static string Pull(RunSummary run) => run.KeptAs is "" ? "dpwa pull TOKEN" : $"dpwa pull TOKEN --run {run.KeptAs}";
 
     private static WorkerShare[] Trainers(RunSummary run) => [.. run.Workers.Where(worker => worker.Steps > 0)];
 

@@ -28,6 +28,7 @@ internal sealed class FinalOffer(
     private TimeSpan? _progressedAt;
     private TimeSpan? _awaitedSince;
     private ProgressPace? _pace;
+    private double _share;
 
     /// <summary>The description of the result; null if there is none, or it has been withdrawn.</summary>
     public FinalModel? Model => _final;
@@ -54,6 +55,9 @@ internal sealed class FinalOffer(
 
     /// <summary>The time for which the saver has stayed only for the relay.</summary>
     public TimeSpan UploadTime { get; private set; }
+
+    /// <summary>Called with the part of the model, from 0 to 1, whenever the relay has downloaded more of it.</summary>
+    public Action<double>? Uploaded { get; set; }
 
     /// <summary>Sets the result of the merge. Unless it is final, other workers may continue from it.</summary>
     public void Set(FinalModel? final, bool isFinal)
@@ -125,6 +129,9 @@ internal sealed class FinalOffer(
             return;
         }
 
+        if (share != _share)
+            Uploaded?.Invoke(share);
+        _share = share;
         _pace ??= new ProgressPace(context.Now, share);
         if (_pace.SecondsLeftIfDue(share, context.Now) is { } left)
             context.Log.UploadsToRelay(Math.Floor(100 * share), bytes / 1e6, left);

@@ -15,6 +15,9 @@ internal sealed class JoinRefusals(
 {
     private bool _hasCheckedContinuation;
 
+    /// <inheritdoc cref="BootstrapResult.MissedSteps"/>
+    private long _missedSteps;
+
     public required WorkerStart Start { get; init; }
 
     /// <summary>The addresses of the token; null without one.</summary>
@@ -49,6 +52,24 @@ internal sealed class JoinRefusals(
             ThrowIfFinishedBefore(handover.LatestTraining);
         if (!_hasCheckedContinuation)
             CheckContinuation(joined);
+        _missedSteps = Math.Max(_missedSteps, joined.MissedSteps);
+        if (_missedSteps > 0)
+            ThrowIfMissedModelIsLost();
+    }
+
+    /// <summary>After a failed copy, this worker may train only as long as a peer can still give it the run's model.</summary>
+    private void ThrowIfMissedModelIsLost()
+    {
+        // The relay's copy, or that of a peer, may be older than the model that was missed.
+        if (ledgers.KnownSteps >= _missedSteps || ledgers.ReplacedAt > 0)
+        {
+            _missedSteps = 0;
+            return;
+        }
+
+        bool hasSource = heartbeats.View.Live.Any(peer => peer.HasStepped) || Relays?.Saved is { Run: > 0 };
+        if (!hasSource && !Watch.IsEnding && handover.Experiment.RefusalByLostProgress() is { } reason)
+            throw Refused(reason);
     }
 
     /// <summary>Refuses to repeat a training that the run has left behind. With a checkpoint, the program only passes through it.</summary>

@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using Dpwa.Join;
 using Dpwa.Configuration;
 using Dpwa.Configuration.Launchers;
 using Dpwa.Monitoring;
@@ -20,9 +21,6 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
 {
     /// <summary>The environment variable with which the launcher names the folder of the history.</summary>
     public const string Variable = "DPWA_HISTORY";
-
-    /// <summary>Below this fraction of its plan, a restarted run may begin again.</summary>
-    private const double MinKeptProgress = 0.05;
 
     private readonly Lock _gate = new();
     private FileStream? _lock;
@@ -130,13 +128,13 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
     /// <summary>Notes the progress of a training, so that a later start of the command does not begin it again.</summary>
     public void NoteProgress(byte number, double progress)
     {
-        if (progress < MinKeptProgress || _history!.KnowsOfProgress(number))
+        if (progress < ExperimentCheck.MinKeptProgress || _history!.KnowsOfProgress(number))
             return;
         lock (_gate)
             Store(_history with { Advanced = new AdvancedTraining(number, start) });
     }
 
-    /// <summary>Returns true if an earlier start of the command has taken a training beyond <see cref="MinKeptProgress"/>.</summary>
+    /// <summary>Returns true if an earlier start of the command has taken a training so far that it must not begin again.</summary>
     public bool HadAdvanced(byte number) => _history?.Advanced is { } advanced && advanced.Number == number && advanced.Start != start;
 
     /// <summary>Notes the end of a training, which counts only if this program succeeds or begins another.</summary>

@@ -43,6 +43,7 @@ internal sealed class PostMergeDuties
         End = end;
         Offer = offer;
         EndsRun = endsRun;
+        offer.Uploaded = share => start.Launcher?.WriteUpload(share);
 
         string? endedBy = watch.EndedBy ?? end.View.Saved?.Worker;
         Result = new MergeResult(context.Name, end.Result is null ? null : NewSaving())
@@ -282,7 +283,7 @@ internal sealed class PostMergeDuties
         RunSummary summary = Result.Summary;
         if (!EndsRun || (End.Request.IsLeaving && !summary.IsFinal))
             return;
-        bool isSaverRemote = summary.SavedBy is { } saver && _start.Launcher?.HasMark(saver, WorkerMark.Joined) is false;
+        bool isSaverRemote = _start.Launcher?.IsElsewhere(summary.SavedBy) is true;
         _start.Program?.EndTraining(_heartbeats.Id.NextNumber, isSaverRemote ? summary.SavedBy : null);
     }
 

@@ -40,7 +40,11 @@ internal sealed class TrainerWiring(WorkerParts worker)
         };
     }
 
-    private PeerProbe CreateProbe() => new(_parts.Context, _parts.Transport, _parts.Heartbeats, worker.Addresses);
+    private PeerProbe CreateProbe()
+    {
+        var contact = new FirstContact(_parts.Context, _parts.Heartbeats, worker.Relays, worker.ExpectsContact);
+        return new PeerProbe(_parts.Context, _parts.Transport, _parts.Heartbeats, worker.Addresses, contact);
+    }
 
     private LateJoin CreateJoin(MethodJoin? method, string? saver)
     {

@@ -55,6 +55,9 @@ internal sealed record WorkerStart
 
     /// <summary>The folder for the report if this is a <see cref="TrialWorker"/>; otherwise, null.</summary>
     public StateStore? TrialFolder { get; init; }
+
+    /// <summary>The final model that <c>dpwa pull</c> gives to this program, or null.</summary>
+    public PulledModel? Pulled { get; init; }
 }
 
 /// <summary>
@@ -82,6 +85,7 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     {
         RescueFolder = ".",
         TrialFolder = TrialMode.Folder,
+        Pulled = PulledModel.OfThisProcess,
     };
 
     /// <inheritdoc cref="WorkerStart.RescueFolder"/>
@@ -90,6 +94,9 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     /// <inheritdoc cref="WorkerStart.TrialFolder"/>
     public StateStore? TrialFolder { get; init; }
 
+    /// <inheritdoc cref="WorkerStart.Pulled"/>
+    public PulledModel? Pulled { get; init; }
+
     /// <summary>Returns the name of a run in this machine's files. It differs from that of a deleted run with the same name.</summary>
     public static string NameOnDisk(DpwaOptions options) =>
         Environment.GetEnvironmentVariable(WorkerReports.KeptRunVariable) is [_, ..] id ? $"{options.Scope}-{id}" : options.Scope;
@@ -97,9 +104,12 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
     /// <summary>Returns how a new connection begins.</summary>
     public WorkerStart Next(DpwaOptions options, WorkerAddress self, DataShard shard)
     {
-        // A trial gets no store, because it would use up the markers of a real run in the same directory.
+        // A trial or a pull gets no store, because it would use up the markers of a real run in the same directory.
+        var isolated = new WorkerStart { Shard = shard, Launcher = WorkerReports.OfThisProcess };
         if (TrialFolder is not null)
-            return new WorkerStart { Shard = shard, Launcher = WorkerReports.OfThisProcess, TrialFolder = TrialFolder };
+            return isolated with { TrialFolder = TrialFolder };
+        if (Pulled is not null)
+            return isolated with { Pulled = Pulled, StartsRun = true };
 
         LaunchedProgram? program = ProgramOf(options, self);
         program?.BeginOrExit(WorkerLog.Of(options));

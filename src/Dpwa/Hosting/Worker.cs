@@ -65,6 +65,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         _series = series ?? TrainingSeries.OfThisProcess;
         if (_series.TrialFolder is not null)
             options = TrialWorker.Isolate(options, name);
+        if (_series.Pulled is not null)
+            options = PulledModel.Isolate(options, name);
         _self = options.Worker(name);
         _options = options;
         if (options.Discovery is { Folder: { } folder })
@@ -184,6 +186,13 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         return Steps.RestoreIfNotFinite();
     }
 
+    /// <inheritdoc cref="Methods.IMethod.UndoChanges"/>
+    public void UndoChanges()
+    {
+        using CallGuard.Scope call = _guard.Enter();
+        _parts.Model!.Method.UndoChanges();
+    }
+
     /// <summary>Declares the plan of a loop. After a final merge, that begins a new run.</summary>
     public void BeginPlan(PlanRequest request)
     {
@@ -201,8 +210,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public bool? FindRun(TimeSpan limit)
     {
         using CallGuard.Scope call = _guard.Enter();
-        if (!NeedsModel)
-            return false;
+        if (!NeedsModel || _parts.Start.Pulled is not null)
+            return NeedsModel;
         _runtime.WaitForDiscovery(_options.Timeout, _options.Timeout);
         return ResultOf(Steps.Join.FindRunAsync(_block, limit));
     }
@@ -237,6 +246,8 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             return null;
 
         _waitingSince = null;
+        if (_parts.Start.Pulled is { } pulled)
+            joined = pulled.GiveTo(_parts);
         _refusals.ThrowIfRefused(joined);
         _hasAskedForModel = true;
         if (!joined.HasModel && !isOptional)
@@ -304,7 +315,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
         using CallGuard.Scope call = _guard.Enter();
         LeaveEndedRun();
-        _refusals.ThrowIfRefused();
+        _refusals.ThrowIfRefused(_parts.Start.Pulled is null ? default : PulledModel.NoStep);
         _parts.Rejections.Enter();
         _waitingSince = null;
         _runtime.CountSend();
@@ -344,6 +355,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         using CallGuard.Scope call = _guard.Enter(Merging);
         IsInStep = false;
         _parts.Trial?.End();
+        _parts.Start.Pulled?.End();
         if (_guard.Unfinished is null)
             LeaveEndedRun();
         Loop.Progress.Refresh();

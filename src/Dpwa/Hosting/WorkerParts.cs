@@ -143,6 +143,11 @@ internal sealed class WorkerParts
         || Endpoint.Options.HeldRank is { RelayHasModel: true }
         || Start.Launcher?.HasMark(Endpoint.Name, WorkerMark.RelayHasModel) is true;
 
+    /// <summary>Returns true if a worker runs on this machine, and must reach its run before it trains; otherwise, false.</summary>
+    public bool ExpectsContact(string worker) =>
+        (worker == Endpoint.Name && Endpoint.Options.HeldRank is { ExpectsContact: true })
+        || Start.Launcher?.HasMark(worker, WorkerMark.ExpectsContact) is true;
+
     /// <summary>Shuts down, and ends what is still in progress.</summary>
     public void Close()
     {

@@ -1,3 +1,4 @@
+using System.Globalization;
 using Dpwa.FinalMerge;
 using Dpwa.Monitoring;
 using Dpwa.Storage;
@@ -33,6 +34,9 @@ internal enum WorkerMark
 
     /// <summary>The relay keeps a model of the run. The launcher sets it.</summary>
     RelayHasModel,
+
+    /// <summary>See <see cref="HeldRank.ExpectsContact"/>. The launcher sets it.</summary>
+    ExpectsContact,
 }
 
 /// <summary>
@@ -60,6 +64,7 @@ internal static class WorkerReports
     public const string KeptRunVariable = "DPWA_KEPT_RUN";
 
     private const string Summaries = "summaries";
+    private const string Upload = "upload";
 
     /// <summary>The folder of the launcher that has started this process, or null.</summary>
     public static StateStore? OfThisProcess { get; } =
@@ -69,6 +74,14 @@ internal static class WorkerReports
     public static void Mark(this StateStore reports, string worker, WorkerMark mark) => reports.TryWrite(NameOf(worker, mark), "");
 
     public static void Unmark(this StateStore reports, string worker, WorkerMark mark) => reports.Delete(NameOf(worker, mark));
+
+    /// <summary>Reports the part of its model, from 0 to 1, that a worker has uploaded to the relay after its merge.</summary>
+    public static void WriteUpload(this StateStore reports, double share) =>
+        reports.TryWrite(Upload, share.ToString(CultureInfo.InvariantCulture));
+
+    /// <summary>Returns the last value of <see cref="WriteUpload"/>; null if there is none.</summary>
+    public static double? ReadUpload(this StateStore reports) =>
+        double.TryParse(reports.Read(Upload), CultureInfo.InvariantCulture, out double share) ? share : null;
 
     /// <summary>Returns true if the run of a worker with the mark <see cref="WorkerMark.Ended"/> was stopped; otherwise, false.</summary>
     public static bool WasStopped(this StateStore reports, string worker) =>
@@ -81,6 +94,10 @@ internal static class WorkerReports
 
     public static bool HasMark(this StateStore reports, string worker, WorkerMark mark) => reports.Has(NameOf(worker, mark));
 
+    /// <summary>Returns true if a worker is known, and belongs to another launcher; otherwise, false.</summary>
+    public static bool IsElsewhere(this StateStore reports, string? worker) =>
+        worker is not null && !reports.HasMark(worker, WorkerMark.Joined);
+
     /// <summary>Writes or replaces a worker's summary. Returns false if that fails.</summary>
     /// <param name="reports">The launcher's folder.</param>
     /// <param name="run">The ID of the run.</param>
@@ -91,7 +108,8 @@ internal static class WorkerReports
     {
         RunSummary summary = result.Summary;
         IEnumerable<MessageLine> details = $"{summary}".Split('\n').Select(MessageLine.Debug);
-        string text = string.Join('\n', details.Concat(LastLines.Of(summary)).Select(line => line.About(worker)));
+        IEnumerable<MessageLine> lastLines = LastLines.Of(summary, isSaverElsewhere: reports.IsElsewhere(summary.SavedBy));
+        string text = string.Join('\n', details.Concat(lastLines).Select(line => line.About(worker)));
         int priority = PriorityOf(summary, worker);
         if (summary.IsFinal || summary.IsSuspended)
             reports.TryWrite(NameOf(worker, WorkerMark.Ended), $"{summary.Outcome}");

@@ -14,6 +14,9 @@ namespace Dpwa.Join;
 /// </remarks>
 internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbeats, Func<DataCheck> currentData)
 {
+    /// <summary>Below this fraction of its plan, a run whose model is lost may begin again.</summary>
+    public const double MinKeptProgress = 0.05;
+
     public const string StartAnew = "To start anew, choose another name with 'dpwa run --run NAME'";
 
     /// <summary>The end of a message that has advised <c>--continue-anyway</c>, for users who cannot pass that.</summary>
@@ -115,6 +118,15 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         return "that run was stopped before its end, for example by a time limit, and the program has loaded none of its checkpoints. "
             + $"Resume from its last checkpoint, or add --continue-anyway to {otherwise}. "
             + $"If only another machine has the checkpoint, start that one first{anew}{WithoutLauncher}";
+    }
+
+    /// <summary>Returns why a run's final model does not belong on this program's frozen weights; null if it does.</summary>
+    public string? RefusalByOtherBase(Fingerprint[] run)
+    {
+        string difference = DifferencesFrom([.. run.Where(one => one.Kind == FingerprintKind.FrozenWeights)]).Describe();
+        if (difference is "" || !context.Options.Policies.ExperimentCheck)
+            return null;
+        return $"it differs from that run in {difference}. Use the base model with which the run has trained";
     }
 
     /// <summary>Returns why this worker must not begin a run again whose model it has not got; null if it may.</summary>

@@ -7,6 +7,7 @@ using Dpwa.Reconciliation;
 using Dpwa.Replication;
 using Dpwa.StateTransfer;
 using Dpwa.Transport;
+using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Join;
 
@@ -24,6 +25,9 @@ internal sealed class JoinCopier(
     /// <summary>The time from which the join's timeouts count. Each part of a model that arrives moves it forward.</summary>
     public TimeSpan ProgressedAt { get; private set; }
 
+    /// <summary>The largest part of the plan that a model has had whose download has begun.</summary>
+    public double SeenProgress { get; private set; }
+
     public void RestartTimeout() => ProgressedAt = context.Now;
 
     /// <summary>Copies a source's model, with its step count and the description of its run. The result may be a refusal.</summary>
@@ -39,6 +43,7 @@ internal sealed class JoinCopier(
         var request = new DownloadRequest("to join the run", FetchPurpose.Copy)
         {
             IsUnconditional = saver is not null,
+            Began = (_, ledger) => SeenProgress = Math.Max(SeenProgress, ledger.Coverage),
             Arrived = (_, _, _) => RestartTimeout(),
         };
         (Failure failure, ModelInfo model) = await copy(peer, request).ConfigureAwait(false);
@@ -102,7 +107,9 @@ internal sealed class JoinCopier(
         if (mayUndoRollback)
         {
             string remedy = context.Options.HasToken ? RollbackCheck.Remedy : RollbackCheck.RemedyWithoutToken;
-            context.Log.ReplacesCheckpoint(remedy);
+
+            // Unless the program is known to have passed over a later checkpoint, this is an ordinary restart.
+            context.Log.ReplacesCheckpoint(rollback.HasCompared ? LogLevel.Warning : LogLevel.Information, remedy);
         }
     }
 }

@@ -22,6 +22,9 @@ internal sealed class LateJoin(
     /// <summary>The time at which the saver has last responded, or else at which the join began.</summary>
     private TimeSpan _heardSaverAt = context.Now;
 
+    /// <inheritdoc cref="BootstrapResult.MissedSteps"/>
+    private long _missedSteps;
+
     /// <summary>The worker that has the final model of this program's last run; null if this one has it too, or there was none.</summary>
     public string? Saver { get; init; }
 
@@ -40,7 +43,7 @@ internal sealed class LateJoin(
     /// <param name="isOptional">See <see cref="JoiningWorker.IsOptional"/>.</param>
     public async Task<BootstrapResult> RunAsync(ProbeResult probe, TimeSpan timeout, bool isOptional)
     {
-        if (EnterRunOf(probe) is { } refusal)
+        if ((probe.Refusal ?? EnterRunOf(probe)) is { } refusal)
             return new BootstrapResult { Refusal = refusal };
 
         AddSources(probe);
@@ -59,6 +62,7 @@ internal sealed class LateJoin(
                     Response<BootstrapResult> copied = await copier.CopyAsync(RouteTo(source), source, Saver).ConfigureAwait(false);
                     if (copied.IsSuccess)
                         return End(copied.Value, isFurthest: false);
+                    NoteMissed(source.Model!.Value);
                     Replace(source, source.Failed(copied.Failure));
                     break;
                 case JoinStep.GiveUpOn(SourceKind kind):
@@ -72,7 +76,8 @@ internal sealed class LateJoin(
                 case JoinStep.Refuse(string reason):
                     return new BootstrapResult { Refusal = reason };
                 default:
-                    return End(new BootstrapResult { Reason = WhyNoCopy() }, isFurthest: !isPeerAhead);
+                    var result = new BootstrapResult { Reason = WhyNoCopy(), MissedSteps = _missedSteps };
+                    return End(result, isFurthest: !isPeerAhead);
             }
         }
 
@@ -115,6 +120,14 @@ internal sealed class LateJoin(
         OnlyRelayHasModel = heartbeats.Id.Number <= 1 && heartbeats.View.Trainers <= 1 && RelayHasModel(),
         RelayTimeout = context.Options.OutageTimeout + context.Deadline,
     };
+
+    private void NoteMissed(in ModelInfo model)
+    {
+        // If each worker has its own data, only a ledger tells the progress.
+        double progress = Math.Max(copier.SeenProgress, (double)model.ContainedSteps / PlannedSteps ?? 0);
+        if (progress >= ExperimentCheck.MinKeptProgress)
+            _missedSteps = Math.Max(_missedSteps, (long)model.ContainedSteps);
+    }
 
     /// <summary>Moves a source behind the others, so that those which fail take turns.</summary>
     private void Replace(JoinSource before, JoinSource after)

@@ -18,7 +18,11 @@ internal readonly record struct ProbedPeer(ulong Id, Response<ModelInfo> Pong);
 /// The manifest of the most advanced peer, or that of the relay if no peer has trained. It is null if it was not needed, could
 /// not be fetched, or describes a run that this worker cannot join.
 /// </param>
-internal sealed record ProbeResult(ProbedPeer[] Peers, Manifest? Found = null);
+internal sealed record ProbeResult(ProbedPeer[] Peers, Manifest? Found = null)
+{
+    /// <summary>The reason why this worker must not train at all, or null.</summary>
+    public string? Refusal { get; init; }
+}
 
 /// <summary>Asks the peers for their progress before the first step.</summary>
 /// <remarks>
@@ -27,7 +31,8 @@ internal sealed record ProbeResult(ProbedPeer[] Peers, Manifest? Found = null);
 /// fetches the <see cref="Manifest"/> of the most advanced one. If none has trained, it asks the relay instead. The
 /// probe copies no weights; <see cref="LateJoin"/> does that with its result.
 /// </remarks>
-internal sealed class PeerProbe(WorkerContext context, ITransport transport, Heartbeats heartbeats, AddressGossip? addresses)
+internal sealed class PeerProbe(
+    WorkerContext context, ITransport transport, Heartbeats heartbeats, AddressGossip? addresses, FirstContact contact)
 {
     /// <summary>The maximum number of peers that are pinged.</summary>
     private const int MaxPeers = 64;
@@ -46,6 +51,9 @@ internal sealed class PeerProbe(WorkerContext context, ITransport transport, Hea
     /// <param name="needsDescription">See <see cref="Handover.NeedsDescription"/>.</param>
     public async Task<ProbeResult> RunAsync(TimeSpan timeout, bool needsDescription)
     {
+        if (await contact.AwaitAsync().ConfigureAwait(false) is { } refusal)
+            return new ProbeResult(Peers: []) { Refusal = refusal };
+
         TimeSpan deadline = context.Now + timeout;
         while (addresses is { IsStarting: true } && context.Now < deadline)
             await context.PauseAsync(RetryDelay).ConfigureAwait(false);

@@ -40,6 +40,11 @@ internal interface IMethod : IPeerUpdates, IDisposable
     /// <returns>true if the parameters have been restored; otherwise, false.</returns>
     bool RestoreIfNotFinite() => false;
 
+    /// <summary>Resets the live model to the shared state if the program has changed it since the last step.</summary>
+    void UndoChanges()
+    {
+    }
+
     /// <summary>Makes the live model the shared state for the final merge. Returns null if readers hold every snapshot for now.</summary>
     LastModel? TryFinish();
 

@@ -650,12 +650,8 @@ internal static partial class LogMessages
         "This worker continues from the model that the relay has kept, after {Steps:N0} steps, because its checkpoint is older.{Advice}")]
     public static partial void RelayOverrulesCheckpoint(this ILogger logger, double steps, string advice);
 
-    [LoggerMessage(
-        232,
-        LogLevel.Warning,
-        "This worker has loaded a checkpoint, but replaces its weights with the run's newer model. That is expected after a restart. "
-            + "{Remedy}.")]
-    public static partial void ReplacesCheckpoint(this ILogger logger, string remedy);
+    [LoggerMessage(EventId = 232, Message = "This worker continues from the run's model, which is newer than its checkpoint. {Remedy}.")]
+    public static partial void ReplacesCheckpoint(this ILogger logger, LogLevel level, string remedy);
 
     [LoggerMessage(
         197,

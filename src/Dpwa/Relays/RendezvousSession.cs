@@ -25,7 +25,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
     private TimeSpan? _relaysSince;
     private bool _wasTried;
     private bool _hasLostRelay;
-    private bool _hasHeardRelay;
+    private Failure _lastFailure;
 
     /// <summary>The worker that has answered last; 0 if none has.</summary>
     private ulong _worker;
@@ -74,6 +74,19 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         }
     }
 
+    /// <summary>Whether a relay has ever answered here.</summary>
+    public bool HasReachedRelay { get; private set; }
+
+    /// <summary>The result of the last visit that has ended.</summary>
+    public Failure LastFailure
+    {
+        get
+        {
+            lock (_lock)
+                return _lastFailure;
+        }
+    }
+
     /// <inheritdoc cref="IRelays.HasMetWorker"/>
     public bool HasMetWorker { get; private set; }
 
@@ -97,7 +110,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
             if (endpoint.IsClosing)
                 return;
             if (!IsInTouchWithWorker())
-                ReportFirstAttempt(await VisitAsync().ConfigureAwait(false));
+                RecordAttempt(await VisitAsync().ConfigureAwait(false));
             pause = heartbeats.Interval;
         }
     }
@@ -146,7 +159,7 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
             AcceptCalls(calls.Count);
             if (calls.Count == 0 || isFirst)
                 failure = await addresses.SwapAsync(client, relay).ConfigureAwait(false);
-            ReportFirstAttempt(failure);
+            RecordAttempt(failure);
         }
 
         client.Connections.Drop(Relay.Id);
@@ -169,8 +182,8 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         }
 
         // A suspension ends the training of a worker that was cut off meanwhile, but not that of the next job.
-        FoundRunSuspended = calls.IsSuspended && (FoundRunSuspended || !_hasHeardRelay);
-        _hasHeardRelay = true;
+        FoundRunSuspended = calls.IsSuspended && (FoundRunSuspended || !HasReachedRelay);
+        HasReachedRelay = true;
         if (!FoundRunSuspended)
             EndedBy = endpoint.Peers.Find(calls.EndedBy)?.Name ?? EndedBy;
         RelaysSince ??= endpoint.Now;
@@ -197,8 +210,10 @@ internal sealed class RendezvousSession(RpcEndpoint endpoint, AddressGossip addr
         endpoint.Log.Once("rendezvous refuses", failure.Text)?.RendezvousRefuses(address.Address, failure.Sentence);
     }
 
-    private void ReportFirstAttempt(in Failure failure)
+    private void RecordAttempt(in Failure failure)
     {
+        lock (_lock)
+            _lastFailure = failure;
         if (!_wasTried)
             addresses.RendezvousWasTried(failure);
         _wasTried = true;

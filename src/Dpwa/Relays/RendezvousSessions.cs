@@ -32,6 +32,12 @@ internal sealed class RendezvousSessions : IRelays
     /// <inheritdoc/>
     public TimeSpan? ReachableSince => _sessions.Min(session => session.RelaysSince);
 
+    /// <summary>Whether a relay has ever answered.</summary>
+    public bool HasReachedRelay => Array.Exists(_sessions, static session => session.HasReachedRelay);
+
+    /// <summary>The result of the last attempt to reach the token's first address.</summary>
+    public Failure LastFailure => _sessions is [var first, ..] ? first.LastFailure : default;
+
     /// <inheritdoc/>
     public bool HasMetWorker => Array.Exists(_sessions, static session => session.HasMetWorker);
 

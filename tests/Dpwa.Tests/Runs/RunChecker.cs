@@ -28,8 +28,8 @@ internal static class RunChecker
         return [.. ofSaves, .. OfEnd(run), .. OfTraining(run), .. run.Scenario.RelayKeeps ? OfRelay(run) : []];
     }
 
-    public static long LackedBy(float[] weights, long samples) =>
-        samples - (weights.Length - SimulatedWorker.FirstSample - weights.AsSpan(SimulatedWorker.FirstSample).Count(0f));
+    public static long LackedBy(ReadOnlySpan<float> weights, long samples) =>
+        samples - (weights.Length - SimulatedWorker.FirstSample - weights[SimulatedWorker.FirstSample..].Count(0f));
 
     public static int CopiesOf(SimulatedWorker worker) =>
         worker.Logs.Lines.Count(line =>
@@ -87,11 +87,17 @@ internal static class RunChecker
                 yield return $"the relay lacks {lacked} samples of its ledger, and a worker at most {run.MostLackedByWorker}";
         }
 
+        foreach (SimulatedWorker worker in run.Workers.Where(worker => worker.KnownAtFirstStep < worker.KeptAtStart - MissedAtJoin(run)))
+            yield return $"{worker.Name} has begun after {worker.KnownAtFirstStep} steps, although the relay had {worker.KeptAtStart}";
+
         if (run.Saves is not [{ Worker.WasKilled: false, Summary.Outcome: RunOutcome.Completed } save] || run.WasCutOff)
             yield break;
         if (run.Kept is not [.., { Offer.IsFinal: true } last] || !last.Weights.SequenceEqual(save.Weights))
             yield return "the relay does not have the saved model";
     }
+
+    /// <summary>Returns the steps that a joiner may miss without a copy, because the peers' packets make up for them.</summary>
+    private static int MissedAtJoin(SimulatedRun run) => 32 * Math.Max(2, run.Workers.DistinctBy(worker => worker.Rank).Count());
 
     private static IEnumerable<string> OfEnd(SimulatedRun run)
     {

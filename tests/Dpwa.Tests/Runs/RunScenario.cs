@@ -34,6 +34,9 @@ internal enum RunFault
 
     /// <summary>The link of one worker is down half of the time, for the rest of the run.</summary>
     Flap,
+
+    /// <summary>A machine is taken away, with or without a notice, and one with an empty disk takes its rank.</summary>
+    Replace,
 }
 
 internal enum NetworkShape
@@ -46,6 +49,9 @@ internal enum NetworkShape
 
     /// <summary>All workers are behind routers, and know only the address of a relay.</summary>
     Relay,
+
+    /// <summary>The workers know only the address of a relay, but can reach each other.</summary>
+    MeshWithRelay,
 }
 
 /// <summary>A kind of run. A seed chooses the details.</summary>
@@ -119,6 +125,15 @@ internal sealed record RunScenario
         },
         ["keeping relay, everything"] =
             new() { Shapes = [NetworkShape.Relay], RelayKeeps = true, Faults = RelayFaults, EndFaults = RelayFaults, Cost = 6 },
+        ["spot machines"] = new()
+        {
+            Shapes = [NetworkShape.Relay, NetworkShape.Relay, NetworkShape.MeshWithRelay],
+            RelayKeeps = true,
+            DrawsTransferSteps = true,
+            Faults = [RunFault.Replace, RunFault.Replace, RunFault.Replace, RunFault.TotalLoss],
+            Methods = ["sparse"],
+            Cost = 10,
+        },
         ["outage at end"] = new() { Shapes = UsualShapes, EndFaults = [RunFault.Outage, RunFault.Partition], HasOneModel = true, Cost = 2 },
         ["outage at slow end"] = new()
         {
@@ -206,6 +221,12 @@ internal sealed record RunScenario
     /// <summary>The number of steps that sending the model takes; 0 for a fast network.</summary>
     public int TransferSteps { get; init; }
 
+    /// <summary>
+    /// Whether each seed draws <see cref="TransferSteps"/> between 1 and 1,000, with a run of twice that length. The faults then come
+    /// about one transfer apart, so that they strike during copies.
+    /// </summary>
+    public bool DrawsTransferSteps { get; init; }
+
     /// <summary>Whether only the worker that starts late is on a slow link, so that its copy is old when it arrives.</summary>
     public bool HasOneSlowLink { get; init; }
 
@@ -221,7 +242,7 @@ internal sealed record RunScenario
     public RunFault[] EndFaults { get; init; } = [];
 
     /// <summary>Whether connections are cut, damaged or silenced at random bytes. They are in most scenarios with faults.</summary>
-    public bool BreaksConnections { get => field || (HasFaults && !HasOneModel && OneFault is null); init; }
+    public bool BreaksConnections { get => field || (HasFaults && !HasOneModel && OneFault is null && !DrawsTransferSteps); init; }
 
     /// <summary>Whether the faults must not lead to two final models.</summary>
     public bool HasOneModel { get; init; }

@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Runtime.InteropServices;
 using Dpwa.Membership;
 using Dpwa.Methods.OneWay;
 using Dpwa.Progress;
@@ -25,6 +26,9 @@ internal sealed class SimulatedRun : IDisposable
 
     private const int UsualBatch = 2, SlowBytesPerSecond = 64_000, SlowSaverBytesPerSecond = 8_000;
 
+    /// <summary>A longer transfer gets a slower link instead of a larger model, which would take long to simulate.</summary>
+    private const int MaxDrawnBytes = 800_000;
+
     /// <summary>The time in which workers notice that they are connected again.</summary>
     private static readonly TimeSpan Recovery = TimeSpan.FromSeconds(8);
 
@@ -46,7 +50,14 @@ internal sealed class SimulatedRun : IDisposable
     public SimulatedRun(RunScenario scenario, int seed, double? ping = null)
     {
         Ping = ping ?? Pings.Draw(seed);
-        (Scenario, _random) = (scenario, new(seed));
+        _random = new(seed);
+        if (scenario.DrawsTransferSteps)
+        {
+            int steps = (int)Math.Round(Math.Pow(1000, new Random(~seed * 7919).NextDouble()));
+            scenario = scenario with { TransferSteps = steps, Steps = Math.Max(200, 2 * steps), WorldSize = _random.Next(1, 5) };
+        }
+
+        Scenario = scenario;
         _worldSize = scenario.WorldSize ?? _random.Next(2, 7);
         Total = scenario.Steps * _worldSize * UsualBatch;
         _machines = [.. Enumerable.Range(0, _worldSize + 2).Select(_ => NewMachine())];
@@ -57,7 +68,9 @@ internal sealed class SimulatedRun : IDisposable
             : [.. _random.GetItems([(RunStage.Finished, false), (RunStage.Saver, false), (RunStage.Saver, true)], 2)];
 
         // A plan in steps is twice as long if the worker with the largest batches founds it.
-        int padded = (int)(scenario.TransferSteps * StepTime.TotalSeconds * SlowBytesPerSecond / sizeof(float));
+        double seconds = scenario.TransferSteps * StepTime.TotalSeconds;
+        double rate = scenario.DrawsTransferSteps ? Math.Min(SlowBytesPerSecond, MaxDrawnBytes / seconds) : SlowBytesPerSecond;
+        int padded = (int)(seconds * rate / sizeof(float));
         int length = Math.Max(padded, SimulatedWorker.FirstSample + (scenario.CountsSteps ? 2 : 1) * Total);
         Layout = new(TensorsOf(length)) { PieceSize = padded == 0 ? 64 * Math.Max(1, length / 256) : 1 << 16 };
         _options = GossipMethods.Options(scenario.Methods[seed % scenario.Methods.Length]) with
@@ -72,7 +85,7 @@ internal sealed class SimulatedRun : IDisposable
         {
             Latency = Ping / 2,
             Partitions = _partitions,
-            BytesPerSecond = scenario.TransferSteps > 0 || scenario.HasSlowSaver ? SlowBytesPerSecond : default(Distribution?),
+            BytesPerSecond = scenario.TransferSteps > 0 || scenario.HasSlowSaver ? rate : default(Distribution?),
         };
         Cluster = new(_options.Workers(_machines.Length + 1), seed, network)
         {
@@ -88,7 +101,9 @@ internal sealed class SimulatedRun : IDisposable
 
         if (scenario.HasSlowSaver)
             Cluster.Network.SetRate(0, Choose([0.5, 0.75, 1]) * SlowSaverBytesPerSecond);
-        if (_shape == NetworkShape.Relay)
+        if (scenario.DrawsTransferSteps)
+            Cluster.Network.SetRate(RelayIndex, 10 * rate);
+        if (HasRelay)
             StartRelay();
     }
 
@@ -134,7 +149,7 @@ internal sealed class SimulatedRun : IDisposable
     public bool WasCutOff => _disturbedAt > EndBegan - Recovery;
 
     /// <summary>Whether a machine that has connected others has ended before them.</summary>
-    public bool HasLostRoute => _shape == NetworkShape.Relay
+    public bool HasLostRoute => HasRelay
         ? Cluster.Host(RelayIndex)!.IsDown
         : Workers.Any(worker => (worker.WasKilled || worker.Result?.Saving is not null) && Scenario.HasFaults);
 
@@ -144,6 +159,8 @@ internal sealed class SimulatedRun : IDisposable
 
     /// <summary>The machine of the relay, after those of the workers.</summary>
     private int RelayIndex => _machines.Length;
+
+    private bool HasRelay => _shape is NetworkShape.Relay or NetworkShape.MeshWithRelay;
 
     private string KeptPath => Path.Combine(_folder.Location, "kept.safetensors");
 
@@ -157,6 +174,8 @@ internal sealed class SimulatedRun : IDisposable
             StartLater(rank, rank == late ? _random.Next(Scenario.Steps) : _random.NextDouble(), isRestarted: false);
         if (Scenario.OneFault is var (at, _))
             After(at + _random.Next(20), () => Strike(faults[0]));
+        else if (Scenario.DrawsTransferSteps)
+            StrikeDuringCopies(_random.Next(1, 7));
         else
             Array.ForEach(faults, fault => After(1 + _random.Next(Scenario.Steps), () => Strike(fault)));
 
@@ -196,7 +215,7 @@ internal sealed class SimulatedRun : IDisposable
             Disruptions.Add(new(Cluster.Now, Workers: 0));
         if (Scenario.RelayKeeps && worker.Dpwa.Worker.Parts.Model!.Parts is { Replica.Newest: { } published, Ledgers: var ledgers })
         {
-            long lacked = RunChecker.LackedBy(KeptModel.WeightsOf(published), ledgers.SharedLedger(new()).Samples);
+            long lacked = RunChecker.LackedBy(MarksOf(published), ledgers.SharedLedger(new()).Samples);
             MostLackedByWorker = Math.Max(MostLackedByWorker, lacked);
         }
 
@@ -268,6 +287,11 @@ internal sealed class SimulatedRun : IDisposable
         ];
     }
 
+    /// <summary>Returns the weights up to that of the last sample. Those after it only make the model large.</summary>
+    private ReadOnlySpan<float> MarksOf(Snapshot model) => Scenario.DrawsTransferSteps
+        ? MemoryMarshal.Cast<byte, float>(model.Slice(0, sizeof(float) * (SimulatedWorker.FirstSample + Total)).Span)
+        : KeptModel.WeightsOf(model);
+
     private void Disrupt() => Disruptions.Add(new(Cluster.Now, Workers: 1));
 
     private T Choose<T>(IReadOnlyList<T> options) => options[_random.Next(options.Count)];
@@ -302,7 +326,7 @@ internal sealed class SimulatedRun : IDisposable
     private DpwaOptions OptionsOf(int rank)
     {
         IReadOnlyList<WorkerAddress> all = _options.Workers(RelayIndex + 1).Workers;
-        return _shape != NetworkShape.Relay
+        return !HasRelay
             ? _options.Workers(_worldSize)
             : _options with { Workers = [all[rank]], Discovery = new() { Gossip = _worldSize, Seeds = [all[RelayIndex].Address] } };
     }
@@ -316,6 +340,22 @@ internal sealed class SimulatedRun : IDisposable
             RelayStore.Start(_relay, new(KeptPath), interval: 30 * StepTime);
     }
 
+    private void StrikeDuringCopies(int faults) => After(1 + _random.NextDouble() * (60 + Scenario.TransferSteps), () =>
+    {
+        if (EndBegan is not null)
+            return;
+        Strike(Choose(Scenario.Faults));
+        if (faults > 1)
+            StrikeDuringCopies(faults - 1);
+    });
+
+    /// <summary>Starts a machine with an empty disk in a worker's place, as soon as its rank is free.</summary>
+    public void Replace(SimulatedWorker worker)
+    {
+        _checkpoints.Remove(worker.Rank);
+        StartLater(worker.Rank, Admission.LeaseTime / StepTime, isRestarted: false);
+    }
+
     private void Strike(RunFault fault)
     {
         // The main process is the most interesting victim.
@@ -326,7 +366,8 @@ internal sealed class SimulatedRun : IDisposable
         SimulatedWorker victim = Choose(leaders.Length > 0 ? leaders : running);
         int later = Choose(Scenario.OneFault?.Steps ?? [5, 30, 100, 400]);
         History.Add($"{Cluster.Now.TotalSeconds:0.###} s: {fault} of w{victim.Rank + 1} ({later})");
-        bool hitsOne = fault is RunFault.Crash or RunFault.Leave or RunFault.Preempt or RunFault.Offline or RunFault.Flap;
+        bool hitsOne = fault is RunFault.Crash or RunFault.Leave or RunFault.Preempt or RunFault.Offline or RunFault.Flap
+            or RunFault.Replace;
         if (fault != RunFault.Stop)
             Disruptions.Add(new(Cluster.Now, hitsOne ? 1 : running.Length));
         switch (fault)
@@ -339,6 +380,16 @@ internal sealed class SimulatedRun : IDisposable
                 break;
             case RunFault.Preempt:
                 victim.IsPreempted = true;
+                break;
+            case RunFault.Replace:
+                victim.IsPreempted = true;
+                After(Choose([0, 50, 300]), () =>
+                {
+                    if (victim.IsRunning)
+                        victim.Kill(silently: true);
+                    if (Saves.All(save => !save.Summary.IsFinal))
+                        Replace(victim);
+                });
                 break;
             case RunFault.Offline:
                 _partitions.Add(new(victim.Rank, victim.Rank, Cluster.Now, Cluster.Now + later * StepTime));

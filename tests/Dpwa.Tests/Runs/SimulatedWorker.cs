@@ -40,6 +40,12 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
 
     public TimeSpan StartedAt { get; } = run.Cluster.Now;
 
+    /// <summary>The steps in the relay's saved model when this process started.</summary>
+    public long KeptAtStart { get; } = run.Kept.LastOrDefault()?.Ledger.ContainedSteps ?? 0;
+
+    /// <summary>The steps of which the model had heard at the first step of this process; null before that.</summary>
+    public long? KnownAtFirstStep { get; private set; }
+
     public DpwaConnection Dpwa { get; private set; } = null!;
 
     public RecordingLogs Logs { get; } = new();
@@ -119,6 +125,12 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
             // Checkpoints from before all workers have met carry different IDs. Such a worker fails, and the others complete the run.
             Leave();
         }
+        catch (DpwaConfigurationException e) when (e.Message.Contains("has already made progress", StringComparison.Ordinal))
+        {
+            // The worker has seen the last model vanish. A new machine knows nothing of it, and begins again.
+            Leave();
+            run.Replace(this);
+        }
 
         IsTraining = false;
         HadCompleteModel = Dpwa.Worker.Parts.Ledgers is { IsSparse: true } clock && clock.SharedLedger(new()).IsFull;
@@ -131,7 +143,10 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
 
         while (await GoesOnAsync(TimeSpan.Zero) && !TryMerge())
             await GoesOnAsync(SimulatedRun.StepTime / 4);
-        if (Result?.Saving is { } saving)
+
+        // The program on a spot machine leaves an unfinished model only to the relay.
+        bool skipsSave = run.Scenario.DrawsTransferSteps && Result is { Summary.IsFinal: false } && IsPreempted;
+        if (Result?.Saving is { } saving && !skipsSave)
         {
             saving.Begin("model.dat");
             while (await GoesOnAsync(TimeSpan.Zero) && !saving.TryAwaitTurn(TimeSpan.Zero))
@@ -177,6 +192,7 @@ internal sealed class SimulatedWorker(SimulatedRun run, int rank, int batch, dou
                 prefetched.Enqueue(Dpwa.Worker.Batches.Draw(batch));
             (double position, float depth) = (Dpwa.Progress ?? 0, Weights[Depth]);
             Dpwa.UpdateSend(1);
+            KnownAtFirstStep ??= Dpwa.Worker.Parts.Ledgers.KnownSteps;
             if (!await GoesOnAsync(SimulatedRun.StepTime * slowdown))
                 return;
             Train(prefetched.TryDequeue(out DrawnBatch? next) ? next : null);

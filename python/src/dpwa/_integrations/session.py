@@ -211,6 +211,7 @@ class Session:
         self.last_training = Training(
             model, optimizers, steps, ddp_ranks=self.ddp_ranks, _feed=feed, **options
         )
+        self.core.is_unchanged_program = self.is_unchanged_program
         return self.last_training
 
     def enter_before(

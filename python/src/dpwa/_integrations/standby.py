@@ -31,9 +31,6 @@ from . import followers
 # The exit code by which shells report a process that SIGTERM has ended.
 TERMINATED = 128 + signal.SIGTERM
 
-# Dpwa's own cleanup for a process that exits without its exit handlers.
-at_exit = contextlib.ExitStack()
-
 
 def stand_by(training: TrainingCore) -> None:
     """Returns if this worker is to run the rest of the script. Otherwise, it ends the process.
@@ -142,6 +139,5 @@ def exit_now(training: TrainingCore, code: int) -> NoReturn:
         if code == 0:
             program.report_success()
         program.prepare_abrupt_exit()
-        at_exit.close()
     finally:
         os._exit(code)

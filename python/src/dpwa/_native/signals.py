@@ -20,7 +20,7 @@ def before_load() -> None:
 
     With it, a collection merely waits for threads to pause by themselves.
     """
-    if sys.platform == "linux" and _can_set_handlers():
+    if sys.platform == "linux" and can_set_handlers():
         if signal.getsignal(signal.SIGRTMIN) == signal.SIG_DFL:
             signal.signal(signal.SIGRTMIN, lambda *_: None)
 
@@ -47,11 +47,11 @@ class TerminationWatch:
     def __init__(self) -> None:
         self.has_come = False
         self._handler: Any = signal.getsignal(signal.SIGTERM)
-        if callable(self._handler) and _can_set_handlers():
+        if callable(self._handler) and can_set_handlers():
             signal.signal(signal.SIGTERM, self._handle)
 
     def remove(self) -> None:
-        if signal.getsignal(signal.SIGTERM) == self._handle and _can_set_handlers():
+        if signal.getsignal(signal.SIGTERM) == self._handle and can_set_handlers():
             signal.signal(signal.SIGTERM, self._handler)
 
     def _handle(self, *arguments: object) -> None:
@@ -59,5 +59,5 @@ class TerminationWatch:
         self._handler(*arguments)
 
 
-def _can_set_handlers() -> bool:
+def can_set_handlers() -> bool:
     return threading.current_thread() is threading.main_thread()

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import atexit
 import builtins
+import contextlib
 import ctypes
 import functools
 import logging
 import multiprocessing
 import multiprocessing.util
 import os
+import signal
 import sys
 import traceback
 from types import TracebackType
@@ -27,6 +29,9 @@ _process: int | None = None
 
 # The argument of the latest call of sys.exit().
 _exit_code: object = None
+
+# Dpwa's own cleanup for a process that exits without its exit handlers.
+at_abrupt_exit = contextlib.ExitStack()
 
 
 class AlreadySucceededError(Exception):
@@ -77,6 +82,18 @@ def prepare_abrupt_exit() -> None:
     sys.stderr.flush()
     for child in multiprocessing.active_children():
         child.terminate()
+    at_abrupt_exit.close()
+
+
+def exit_by_signal(number: int) -> NoReturn:
+    """Ends the process as a signal does that has no handler."""
+    try:
+        prepare_abrupt_exit()
+    finally:
+        if sys.platform != "win32":
+            signal.signal(number, signal.SIG_DFL)
+            signal.raise_signal(number)
+        os._exit(128 + number)  # the first process of a container ignores such a signal
 
 
 def report_success() -> None:

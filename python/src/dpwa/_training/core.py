@@ -29,6 +29,7 @@ from ..adapters.pytorch import DpwaPyTorchAdapter
 from ..factors import StepFactors
 from ..result import MergeResult
 from .checks import ConsistencyChecks
+from .preemption import Preemption
 from .recipe import Recipe
 from .resumption import Resumption
 from .skipped_steps import SkippedSteps
@@ -89,6 +90,7 @@ class TrainingCore:
         result: The result of the final merge, or ``None`` until then.
         has_entered: Whether this worker has peers, and has got the run's weights.
         callbacks: Set by an integration: the callbacks, which may hold copies of the weights.
+        is_unchanged_program: Set by an integration: whether the script knows nothing of Dpwa.
         on_next_training: Set while workers stand by: called if the script creates another training.
     """
 
@@ -115,7 +117,9 @@ class TrainingCore:
         self.loss: torch.Tensor | float | None = None
         self.tokens = 0
         self.callbacks: Sequence[object] = ()
+        self.is_unchanged_program = False
         self.on_next_training: Callable[[], None] | None = None
+        self._preemption: Preemption | None = None
         self._is_main = identity.starts_run(info)
         self._seed = torch.initial_seed()
         self._process_id = os.getpid()
@@ -268,7 +272,7 @@ class TrainingCore:
         if self.stage is not Stage.CREATED:
             return
         if self.engine.termination is None:
-            self.engine.termination = TerminationWatch()
+            self._watch_signals()
         identity.set_training(self)
         machine.preparation.end()
         self.enter(will_train)
@@ -291,6 +295,11 @@ class TrainingCore:
             seed_all(self._seed + 10_007 * self.rank + 1_000_003 * int(self.position.clock))
         if not step.continues:
             self.merge()
+
+    def _watch_signals(self) -> None:
+        if self.has_peers:
+            self._preemption = Preemption(self, handles_interrupt=self.is_unchanged_program)
+        self.engine.termination = self._preemption or TerminationWatch()
 
     # One step.
 
@@ -350,6 +359,8 @@ class TrainingCore:
             self.schedules.copy(self.engine.take_state(abi.SCHEDULES))
         if not step.continues:
             self.merge()
+        elif self._preemption:
+            self._preemption.leave_if_due()
 
     def _step(
         self, loss: torch.Tensor | float | None, consumed: int, counted: int, tokens: int
@@ -436,6 +447,8 @@ class TrainingCore:
         self._leave(summary.outcome)
         self.rates.freeze(self.recipe.models)
         self.engine.linger()
+        if self._preemption:
+            self._preemption.leave_if_due()
         return result
 
     def finish(self) -> MergeResult:
@@ -463,8 +476,9 @@ class TrainingCore:
 
     def close(self) -> None:
         """See :meth:`dpwa.Training.close`."""
-        if self.stage is Stage.TRAINING and self.is_terminated:
-            self._hand_over()
+        # The merge needs all ranks of an island, and they may not all get here.
+        if self.is_terminated and self.island.size == 1:
+            self.hand_over()
         if self.is_in_run:
             self._leave("left")
         self._release()
@@ -473,17 +487,21 @@ class TrainingCore:
         if not self.on_next_training:
             self.worker.close()
 
-    def _hand_over(self) -> None:
-        """Sends a preempted worker's residual to its peers, or to the relay if all leave."""
-        if not self.has_peers:
+    def hand_over(self, is_mid_step: bool = False) -> None:
+        """Sends a preempted worker's residual to its peers, or its model to the relay if all leave.
+
+        Args:
+            is_mid_step: Whether a signal has interrupted the script. It may have swapped other
+                weights in for an evaluation.
+        """
+        if self.stage is not Stage.TRAINING or not self.has_peers or not self.boundaries.taken:
             return
-        if self.island.size > 1:
-            return  # the merge needs all ranks, and they may not all get here
         if not self.position.has_plan:
             return  # without a plan, a worker that merges would look finished
         try:
-            if self.boundaries.taken and self.worker.status()["decisions"]["method"] == "sparse":
-                self.merge(leaving=True)
+            if is_mid_step:
+                self.engine.undo_changes()
+            self.merge(leaving=True)
         except Exception as error:  # a signal handler may have interrupted another call
             LOGGER.warning(
                 "This worker could not pass its last updates on before leaving: %s", error

@@ -217,6 +217,10 @@ class WorkerCore:
         function = self._engine.dpwa_suspend if suspends else self._engine.dpwa_stop
         self._handle.notify(function, reason.encode() if reason else None)
 
+    def undo_changes(self) -> None:
+        """Restores the model if the script has changed it since the last step."""
+        self._call(self._engine.dpwa_undo_changes)
+
     def final_merge(self, wait: float | None, leaving: bool) -> MergeCore:
         """See :meth:`dpwa.Worker.final_merge`."""
         merge = self._merge(wait, leaving)

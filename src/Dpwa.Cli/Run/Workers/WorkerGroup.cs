@@ -99,6 +99,9 @@ internal sealed class WorkerGroup : IDisposable
     /// <summary>The time that workers have to end before they are killed.</summary>
     public TimeSpan Grace { get; init; } = DefaultGrace;
 
+    /// <summary>Whether an upload to the relay may outlast the <see cref="Grace"/> while it makes progress.</summary>
+    public bool WaitsForUpload { get; init; }
+
     /// <summary>The time for processes that a worker leaves behind. Unless the run is stopping, they only delay a restart.</summary>
     public TimeSpan CleanupGrace => StopSignal is null && Grace > MaxCleanupGrace ? MaxCleanupGrace : Grace;
 
@@ -178,8 +181,20 @@ internal sealed class WorkerGroup : IDisposable
         _stopping.Cancel();
         foreach (WorkerProcess worker in _workers) worker.Signal(signal);
         long start = Time.GetTimestamp();
-        _deadline = Time.CreateTimer(_ => Kill(), state: null, Grace, Timeout.InfiniteTimeSpan);
-        _reminder = Time.CreateTimer(_ => Remind(Grace - Time.GetElapsedTime(start)), state: null, ReminderInterval, ReminderInterval);
+        var upload = new UploadWatch(WaitsForUpload ? Reports : null, Time);
+        _deadline = Time.CreateTimer(KillUnlessUploading, state: null, Grace, ReminderInterval);
+        _reminder = Time.CreateTimer(RemindUnlessUploading, state: null, ReminderInterval, ReminderInterval);
+
+        void KillUnlessUploading(object? state)
+        {
+            if (upload.Poll() is null) Kill();
+        }
+
+        // The worker shows the progress of its upload itself.
+        void RemindUnlessUploading(object? state)
+        {
+            if (upload.Poll() is null) Remind(Grace - Time.GetElapsedTime(start));
+        }
     }
 
     /// <summary>Kills all workers and everything that they have started.</summary>

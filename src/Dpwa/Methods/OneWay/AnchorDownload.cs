@@ -239,6 +239,7 @@ internal sealed class AnchorDownload(
 
     private void Began(DownloadRequest request, ModelInfo source, Ledger ledger)
     {
+        request.Began?.Invoke(source, ledger);
         lock (_lock)
         {
             if (!IsCurrent(request))

@@ -118,6 +118,8 @@ internal sealed class OneWayHost(
 
     public bool RestoreIfNotFinite() => streams.Neighbors is not null && !download.IsAnchorMissing && replacement.RecoverIfNotFinite();
 
+    public void UndoChanges() => end.UndoChanges();
+
     public LastModel? TryFinish() => end.TryFinish(stepsToMix: 3 * UnsentStepsAtFault);
 
     public Task HandOverAsync() => end.HandOverAsync();

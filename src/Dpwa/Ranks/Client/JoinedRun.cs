@@ -70,6 +70,9 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <inheritdoc cref="RankSearch.HadStarted"/>
     public bool HadStarted { get; private set; }
 
+    /// <inheritdoc cref="HeldRank.ExpectsContact"/>
+    public bool ExpectsContact { get; private set; }
+
     /// <summary>Whether the relay has had a model. The workers must not start from scratch then, even while it is down.</summary>
     public bool RelayHasModel => _relayHadModel |= _leaseKeeper.Replies.Any(reply => reply.Answer is { HasModel: true });
 
@@ -281,6 +284,7 @@ internal sealed class JoinedRun : IAsyncDisposable
         }
 
         _goesAlone = search.GoesAlone;
+        ExpectsContact = HadStarted || search.HasReachedRelay;
         _isGathering = search.IsGathering;
         bool isOtherRun = _saved.Record.RunIds is [_, ..] known && search.Generations.Count > 0 && !search.Generations.Overlaps(known);
         if (isOtherRun)

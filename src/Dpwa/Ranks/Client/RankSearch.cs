@@ -43,6 +43,8 @@ internal sealed class RankSearch(RankContacts contacts, TimeSpan? wait, Action<s
     /// <summary>Whether the run was waiting for more machines when this one asked for a rank.</summary>
     public bool IsGathering { get; private set; }
 
+    public bool HasReachedRelay { get; private set; }
+
     /// <inheritdoc cref="RankAnswer.HasModel"/>
     public bool RelayHasModel { get; private set; }
 
@@ -99,6 +101,7 @@ internal sealed class RankSearch(RankContacts contacts, TimeSpan? wait, Action<s
     {
         RankReply[] replies = await ProbeAsync();
         HadStarted |= replies.Any(reply => reply.Answer is { HasStarted: true });
+        HasReachedRelay |= replies.Any(reply => reply.Answer is { IsFromRelay: true });
         RelayHasModel |= replies.Any(reply => reply.Answer is { HasModel: true });
         Generations.UnionWith(replies.Select(reply => reply.Answer?.Generation ?? 0).Where(id => id != 0));
         IsGathering |= replies.Any(reply => reply.Answer is { IsGathering: true, HasStarted: false });

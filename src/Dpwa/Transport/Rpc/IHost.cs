@@ -47,6 +47,11 @@ internal interface IDuplex : IDisposable
     /// <summary>The progress of the TLS handshake of an accepted connection. May be read on any thread.</summary>
     HandshakeStage Stage => HandshakeStage.Waiting;
 
+    /// <summary>Sets an action for whenever a further part of the peer's TLS handshake has arrived.</summary>
+    void OnHandshakeProgress(Action progressed)
+    {
+    }
+
     /// <summary>
     /// Sends a short message without waiting, while nothing else is being sent; another call may be receiving. If the
     /// connection has ended, the message is lost, and the next <see cref="MoveAsync"/> reports the end.

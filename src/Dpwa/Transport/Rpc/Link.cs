@@ -56,6 +56,7 @@ internal sealed class Link : ICall, IDisposable
         ListNode = new(this);
         LastCall = endpoint.Now;
         Watchdog = new(duplex, endpoint, isAsking: IsOutgoing);
+        duplex.OnHandshakeProgress(Watchdog.Restart);
     }
 
     public LinkState State => _state;

@@ -13,25 +13,24 @@ internal static class SocketConnector
     /// <summary>The timeout for each address of a host name except the last.</summary>
     private static readonly TimeSpan PerAddressTimeout = TimeSpan.FromMilliseconds(500);
 
+    /// <summary>The time for which only the proxy is tried, as RFC 8305 recommends for a second address.</summary>
+    private static readonly TimeSpan HeadStartOfProxy = TimeSpan.FromMilliseconds(250);
+
     /// <summary>
-    /// Connects through a proxy if there is one. If that refuses, the connection is direct, because clusters often set a proxy for the
-    /// internet without listing their own machines in <c>NO_PROXY</c>.
+    /// Connects through a proxy if there is one. If that refuses or stays silent, the connection is direct, because clusters often set a
+    /// proxy for the internet without listing their own machines in <c>NO_PROXY</c>.
     /// </summary>
     /// <exception cref="TransportException">The worker cannot be reached, or the attempt was cancelled.</exception>
     public static NonBlockingSocket Connect(WorkerAddress worker, Proxy? proxy, CancellationToken cancellationToken)
     {
-        (string Text, bool IsDown)? proxyFailure = null;
         try
         {
-            Socket? tunnel = proxy is null ? null : TryConnect(proxy, worker, cancellationToken, out proxyFailure);
-            return new DedicatedSocket(tunnel ?? ConnectToAny(worker, cancellationToken), isAccepted: false);
+            Socket socket = proxy is null ? ConnectToAny(worker, cancellationToken) : ConnectEitherWay(worker, proxy, cancellationToken);
+            return new DedicatedSocket(socket, isAccepted: false);
         }
         catch (Exception e) when (e is SocketException or OperationCanceledException)
         {
-            // While the proxy is down, a refusal may come from the firewall that makes it necessary.
-            bool isRefused = e is SocketException { SocketErrorCode: SocketError.ConnectionRefused } && proxyFailure?.IsDown is not true;
-            string why = proxy is null ? $": {Reason(e)}" : $" through {proxy}: {proxyFailure?.Text ?? "no answer in time"}";
-            throw new TransportException(new(FailureKind.Unreachable, $"{worker} cannot be reached{why}") { IsRefused = isRefused }, e);
+            throw new TransportException(Unreachable($"{worker} cannot be reached: {Reason(e)}", IsRefusal(e)), e);
         }
     }
 
@@ -46,29 +45,62 @@ internal static class SocketConnector
         return [.. addresses.OrderByDescending(address => address.AddressFamily == AddressFamily.InterNetwork)];
     }
 
-    private static string Reason(Exception e) =>
-        e is SocketException { SocketErrorCode: SocketError.ConnectionRefused } ? "connection refused" : e.Message;
+    private static bool IsRefusal(Exception e) => e is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
 
-    private static Socket? TryConnect(
-        Proxy proxy, WorkerAddress worker, CancellationToken cancellationToken, out (string Text, bool IsDown)? failure)
+    private static string Reason(Exception e) => IsRefusal(e) ? "connection refused" : e.Message;
+
+    private static Failure Unreachable(string text, bool isRefused) => new(FailureKind.Unreachable, text) { IsRefused = isRefused };
+
+    /// <summary>Returns the connection that is ready first: that through a proxy, or a direct one, which starts a moment later.</summary>
+    private static Socket ConnectEitherWay(WorkerAddress worker, Proxy proxy, CancellationToken cancellationToken)
+    {
+        using var endsTunnel = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        using var endsDirect = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        Task<Tunnel> opening = DedicatedThreads.RunAsync(() =>
+        {
+            Tunnel opened = OpenTunnel(proxy, worker, endsTunnel.Token);
+            if (opened.Socket is not null)
+                endsDirect.Cancel();
+            return opened;
+        });
+        Task.WaitAny([opening], HeadStartOfProxy);
+        try
+        {
+            endsDirect.Token.ThrowIfCancellationRequested();
+            Socket direct = ConnectToAny(worker, endsDirect.Token);
+            endsTunnel.Cancel();
+            if (opening.Result.Socket is { } late)
+                OpenSockets.Close(late);
+            return direct;
+        }
+        catch (Exception e) when (e is SocketException or OperationCanceledException)
+        {
+            Tunnel tunnel = opening.Result;
+
+            // While the proxy is down, a refusal may come from the firewall that makes it necessary.
+            bool isRefused = IsRefusal(e) && !tunnel.IsProxyDown;
+            return tunnel.Socket
+                ?? throw new TransportException(Unreachable($"{worker} cannot be reached through {proxy}: {tunnel.Failure}", isRefused), e);
+        }
+    }
+
+    private static Tunnel OpenTunnel(Proxy proxy, WorkerAddress worker, CancellationToken cancellationToken)
     {
         Socket? socket = null;
-        failure = null;
         try
         {
             socket = ConnectToAny(proxy.Address, cancellationToken);
             using (cancellationToken.Register(() => OpenSockets.Close(socket)))
                 proxy.Open(socket, worker);
             cancellationToken.ThrowIfCancellationRequested();
-            return socket;
+            return new Tunnel(socket);
         }
-        catch (Exception e) when (e is SocketException or IOException or ObjectDisposedException)
+        catch (Exception e) when (e is SocketException or IOException or ObjectDisposedException or OperationCanceledException)
         {
             if (socket is not null)
                 OpenSockets.Close(socket);
-            cancellationToken.ThrowIfCancellationRequested();
-            failure = (Reason(e), IsDown: socket is null);
-            return null;
+            bool isSilent = cancellationToken.IsCancellationRequested;
+            return new Tunnel(Socket: null, isSilent ? "no answer in time" : Reason(e), IsProxyDown: isSilent || socket is null);
         }
     }
 
@@ -136,4 +168,7 @@ internal static class SocketConnector
             throw;
         }
     }
+
+    /// <summary>A connection through a proxy, or the reason why there is none.</summary>
+    private sealed record Tunnel(Socket? Socket, string? Failure = null, bool IsProxyDown = false);
 }

@@ -58,11 +58,11 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity, 
 
     public async ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan timeout)
     {
-        // The caller's timeout limits only the TCP connection. The configured one also covers the TLS handshake.
-        using var totalTimeout = new CancellationTokenSource(options.Timeout, Time);
+        // The caller's timeout limits only the TCP connection. The configured one then limits each pause in the TLS handshake.
+        using var stall = new CancellationTokenSource(options.Timeout, Time);
         using CancellationTokenSource connectTimeout = timeout < options.Timeout ? new(timeout, Time) : new();
-        using CancellationTokenRegistration onClosing = _closing.Token.Register(totalTimeout.Cancel);
-        using CancellationTokenRegistration onTotalTimeout = totalTimeout.Token.Register(connectTimeout.Cancel);
+        using CancellationTokenRegistration onClosing = _closing.Token.Register(stall.Cancel);
+        using CancellationTokenRegistration onStall = stall.Token.Register(connectTimeout.Cancel);
 
         var proxy = Proxy.For(peer, Environment.GetEnvironmentVariable);
         IDuplex? duplex = null;
@@ -70,7 +70,12 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity, 
         {
             duplex = Open(SocketConnector.Connect(peer, proxy, connectTimeout.Token), $"{peer}");
             if (duplex is TlsDuplex encrypted)
-                await encrypted.AuthenticateAsync(peer.Name is "" ? null : peer.Name, totalTimeout.Token).ConfigureAwait(false);
+            {
+                stall.CancelAfter(options.Timeout);
+                encrypted.OnHandshakeProgress(() => stall.CancelAfter(options.Timeout));
+                await encrypted.AuthenticateAsync(peer.Name is "" ? null : peer.Name, stall.Token).ConfigureAwait(false);
+            }
+
             return duplex;
         }
         catch (TransportException e) when (duplex is null && connectTimeout.IsCancellationRequested)
@@ -78,7 +83,7 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity, 
             string text = proxy is null ? $"{peer} did not accept a connection within {timeout.TotalSeconds:0.###} s" : e.Failure.Text;
             throw new TransportException(new Failure(FailureKind.ConnectTimedOut, text), e);
         }
-        catch (TransportException e) when (duplex is not null && totalTimeout.IsCancellationRequested)
+        catch (TransportException e) when (duplex is not null && stall.IsCancellationRequested)
         {
             double seconds = options.Timeout.TotalSeconds;
             string text = $"{peer} accepted the connection but did not complete the TLS handshake within {seconds:0.###} s";

@@ -14,6 +14,12 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
     /// <summary>More than TLS adds to the bytes of one write: a header and a tag for each record.</summary>
     private const int MaxOverhead = 1024;
 
+    /// <summary>The bytes that count as progress of a handshake. A trickle must not keep a stranger's connection open.</summary>
+    private const int ProgressBytes = 200;
+
+    /// <summary>More than a handshake has.</summary>
+    private const int MaxHandshakeBytes = 8 * 1024;
+
     /// <summary>Guards the buffer, because a read may write too: TLS answers some records itself.</summary>
     private readonly Lock _lock = new();
     private readonly InlineSignal _arrival = new();
@@ -22,6 +28,10 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
     private byte[] _buffer = [];
     private int _written;
     private int _flushed;
+    private int _received;
+
+    /// <summary>Called for each <see cref="ProgressBytes"/> of the connection's first bytes.</summary>
+    public Action? Progressed { get; set; }
 
     /// <summary>Whether the handshake was answered with an unencrypted message of this protocol.</summary>
     public bool IsPlain => _first.AsSpan().SequenceEqual("DPWA"u8);
@@ -90,7 +100,7 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
         int prefixLength = Math.Min(count, _first.Length - _firstCount);
         buffer[..prefixLength].CopyTo(_first.AsSpan(_firstCount));
         _firstCount += prefixLength;
-        return count;
+        return Received(count);
     }
 
     public override int Read(byte[] buffer, int offset, int count) => Read(buffer.AsSpan(offset, count));
@@ -109,7 +119,7 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
         int count;
         while (socket.TryReceive(buffer.Span, out count) && count == 0)
             await _arrival.WaitAsync().ConfigureAwait(false);
-        return count;
+        return Received(count);
     }
 
     public override void Write(ReadOnlySpan<byte> buffer)
@@ -141,6 +151,17 @@ internal sealed class SocketStream(NonBlockingSocket socket) : Stream
     public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
 
     public override void SetLength(long value) => throw new NotSupportedException();
+
+    private int Received(int count)
+    {
+        if (_received >= MaxHandshakeBytes)
+            return count;
+        int before = _received;
+        _received += count;
+        if (_received / ProgressBytes > before / ProgressBytes)
+            Progressed?.Invoke();
+        return count;
+    }
 
     private bool HasNothingToRead() => socket.TryReceive(stackalloc byte[1], out int count, SocketFlags.Peek) && count == 0;
 

@@ -57,6 +57,13 @@ internal sealed class TlsDuplex : IDuplex
         }
     }
 
+    /// <inheritdoc/>
+    public void OnHandshakeProgress(Action progressed) => _stream.Progressed = () =>
+    {
+        if (Identity is null)
+            progressed();
+    };
+
     /// <summary>Performs the handshake of the side that has connected. Without an expected name, any member may answer.</summary>
     /// <exception cref="TransportException">The other side is not the expected worker, or rejects this one.</exception>
     public async ValueTask AuthenticateAsync(string? expected, CancellationToken cancellationToken)

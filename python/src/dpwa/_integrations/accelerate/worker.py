@@ -64,6 +64,7 @@ class ScriptWorker:
         self._loader = _join(script, self._averages.followed)
         self._training = self._loader.training
         self._core = self._training.core
+        self._core.is_unchanged_program = True
         self._core.engine.step_state.has_tracker = any(
             str(tracker) != "tensorboard" for tracker in accelerator.log_with
         )

@@ -88,7 +88,7 @@ class YoloWorker:
                 "This YOLO trainer was created before another trainer began, and runs inside it. "
                 "To let it train locally, create it there too, as model.train() does."
             )
-        standby.at_exit.callback(self._folder.remove_private)
+        program.at_abrupt_exit.callback(self._folder.remove_private)
         try:
             with nesting.executing(self._trainer), self._patches, self._hidden_warmup:
                 original()
