@@ -47,7 +47,7 @@ internal sealed class PullCommand : DpwaCommand
             "Download a run's weights. With '-- PROGRAM ARGS' in place of FILE, let your program write the final model.",
             "dpwa pull token.txt model.safetensors",
             "dpwa pull --run lora-r16 model.safetensors",
-            "dpwa pull token.txt -- python train.py --epochs 3")
+            "dpwa pull token.txt -- train.py --epochs 3")
     {
         Add(_token);
         Add(_file);
@@ -71,7 +71,7 @@ internal sealed class PullCommand : DpwaCommand
         if (_program is not null)
         {
             if (_program is [] || second is not null)
-                throw new LaunchException("Pass either a file or a program, as in 'dpwa pull TOKEN -- python train.py'.");
+                throw new LaunchException("Pass either a file or a program, as in 'dpwa pull TOKEN -- PROGRAM ARGS'.");
             JoinToken ofProgram = TokenArgument.Read(first, "'dpwa pull'");
             using var pulled = new PulledRun(_program, arguments.GetValue(_config));
             bool hasModel = await TryPullAsync(ofProgram, run, RequireFinal, (copy, source) => Store(copy, source, pulled.Model));

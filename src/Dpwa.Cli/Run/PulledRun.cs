@@ -7,7 +7,7 @@ using Dpwa.Storage;
 
 namespace Dpwa.Cli.Run;
 
-/// <summary>Runs the program of <c>dpwa pull -- PROGRAM</c> as one worker, which takes its weights from a <see cref="PulledModel"/>.</summary>
+/// <summary>Runs the program of <c>dpwa pull -- PROGRAM</c> as one worker, which gets a <see cref="PulledModel"/>.</summary>
 /// <remarks>The program never learns the token. The launch has a temporary folder, so a run in the same directory keeps its logs.</remarks>
 internal sealed class PulledRun : IDisposable
 {
@@ -24,8 +24,7 @@ internal sealed class PulledRun : IDisposable
         DpwaOptions settings = config is null ? new() : ConfigurationReader.Load(config, workers: []);
 
         // An unchanged program joins only a run that has peers. Their addresses are never used.
-        WorkerAddress[] workers =
-            [.. Enumerable.Range(0, 2).Select(rank => new WorkerAddress(WorkerNames.NameOf(rank), "127.0.0.1", HostAndPort.DefaultPort + rank))];
+        WorkerAddress[] workers = [Worker(0), Worker(1)];
         _options = settings with { Workers = workers, Discovery = null, Tls = null, ClusterKey = null };
         _request = new LaunchRequest(command, Config: null, Launched: null, Workers: null, [workers[0].Name], Pin: false, JsonLogs: false)
         {
@@ -70,4 +69,6 @@ internal sealed class PulledRun : IDisposable
     }
 
     public void Dispose() => _folder.DeleteAll();
+
+    private static WorkerAddress Worker(int rank) => new(WorkerNames.NameOf(rank), "127.0.0.1", HostAndPort.DefaultPort + rank);
 }

@@ -128,7 +128,7 @@ internal sealed class LaunchedProgram(string worker, StateStore store, string st
     /// <summary>Notes the progress of a training, so that a later start of the command does not begin it again.</summary>
     public void NoteProgress(byte number, double progress)
     {
-        if (progress < ExperimentCheck.MinKeptProgress || _history!.KnowsOfProgress(number))
+        if (!ExperimentCheck.IsWorthKeeping(progress) || _history!.KnowsOfProgress(number))
             return;
         lock (_gate)
             Store(_history with { Advanced = new AdvancedTraining(number, start) });

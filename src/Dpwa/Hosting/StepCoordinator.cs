@@ -32,6 +32,9 @@ internal sealed class StepCoordinator(
 
     public required RescueCheckpoint Rescue { get; init; }
 
+    /// <summary>null unless <c>dpwa pull</c> has started the program.</summary>
+    public required PulledJoin? Pulled { get; init; }
+
     /// <summary>null if the worker has no token, and so no relay.</summary>
     public required RelayCatchUp? RelayCatchUp { get; init; }
 

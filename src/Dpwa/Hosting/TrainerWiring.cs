@@ -33,6 +33,7 @@ internal sealed class TrainerWiring(WorkerParts worker)
             Join = join,
             Merge = merge,
             Rescue = CreateRescue(),
+            Pulled = worker.Start.Pulled is { } pulled ? CreatePulledJoin(pulled) : null,
             RelayCatchUp = worker.Relays is { } relays ? CreateCatchUp(relays) : null,
 
             // Workers often share a terminal, but only dpwa run shows their equal lines once.
@@ -60,6 +61,9 @@ internal sealed class TrainerWiring(WorkerParts worker)
             PlannedSteps = worker.Loop.Plan.Request?.StepsOfAll(context.Peers.WorkerCount),
         };
     }
+
+    private PulledJoin CreatePulledJoin(PulledModel pulled) =>
+        new(_parts.Context, _parts.Heartbeats, _parts.Ledgers, _parts.Handover, worker.Loop, _parts.Live.Parameters, pulled);
 
     private RelayCatchUp CreateCatchUp(RendezvousSessions relays) => new(
         _parts.Context, _parts.Transport, _parts.Heartbeats, _parts.Ledgers, _parts.Comparison, _parts.Policies, Compatibility, relays,

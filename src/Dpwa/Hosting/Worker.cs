@@ -246,8 +246,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
             return null;
 
         _waitingSince = null;
-        if (_parts.Start.Pulled is { } pulled)
-            joined = pulled.GiveTo(_parts);
+        joined = Steps.Pulled?.Enter() ?? joined;
         _refusals.ThrowIfRefused(joined);
         _hasAskedForModel = true;
         if (!joined.HasModel && !isOptional)
@@ -315,7 +314,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
 
         using CallGuard.Scope call = _guard.Enter();
         LeaveEndedRun();
-        _refusals.ThrowIfRefused(_parts.Start.Pulled is null ? default : PulledModel.NoStep);
+        _refusals.ThrowIfRefused(Steps.Pulled is null ? default : PulledJoin.NoStep);
         _parts.Rejections.Enter();
         _waitingSince = null;
         _runtime.CountSend();
@@ -355,7 +354,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         using CallGuard.Scope call = _guard.Enter(Merging);
         IsInStep = false;
         _parts.Trial?.End();
-        _parts.Start.Pulled?.End();
+        _parts.Start.Pulled?.HasEnded = true;
         if (_guard.Unfinished is null)
             LeaveEndedRun();
         Loop.Progress.Refresh();

@@ -15,7 +15,7 @@ namespace Dpwa.Join;
 internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbeats, Func<DataCheck> currentData)
 {
     /// <summary>Below this fraction of its plan, a run whose model is lost may begin again.</summary>
-    public const double MinKeptProgress = 0.05;
+    private const double MinKeptProgress = 0.05;
 
     public const string StartAnew = "To start anew, choose another name with 'dpwa run --run NAME'";
 
@@ -72,6 +72,9 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         return $"it differs from {other} in {differences.Describe()}. Use the same program and settings on every machine. {anew}"
             + $"If the difference is intended, add --continue-anyway{WithoutLauncher}";
     }
+
+    /// <summary>Returns true if a run with this part of its plan must not begin again by accident; otherwise, false.</summary>
+    public static bool IsWorthKeeping(double progress) => progress >= MinKeptProgress;
 
     /// <summary>Replaces the fingerprints of the program.</summary>
     public void Set(IEnumerable<Fingerprint> program)

@@ -14,6 +14,7 @@ internal sealed class FirstContact(
     WorkerContext context, Heartbeats heartbeats, RendezvousSessions? relays, Func<string, bool> expectsContact)
 {
     private static readonly TimeSpan MaxWait = TimeSpan.FromSeconds(40);
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
 
     private TimeSpan? _dueAt;
 
@@ -29,7 +30,7 @@ internal sealed class FirstContact(
         {
             if (context.Now >= _dueAt)
                 return Refusal();
-            await context.PauseAsync(PeerProbe.RetryDelay).ConfigureAwait(false);
+            await context.PauseAsync(Pause).ConfigureAwait(false);
         }
 
         return null;

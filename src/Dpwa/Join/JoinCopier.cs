@@ -25,8 +25,8 @@ internal sealed class JoinCopier(
     /// <summary>The time from which the join's timeouts count. Each part of a model that arrives moves it forward.</summary>
     public TimeSpan ProgressedAt { get; private set; }
 
-    /// <summary>The largest part of the plan that a model has had whose download has begun.</summary>
-    public double SeenProgress { get; private set; }
+    /// <summary>The steps of the furthest model whose download has begun; 0 unless its progress is worth keeping.</summary>
+    public long SeenSteps { get; private set; }
 
     public void RestartTimeout() => ProgressedAt = context.Now;
 
@@ -43,7 +43,7 @@ internal sealed class JoinCopier(
         var request = new DownloadRequest("to join the run", FetchPurpose.Copy)
         {
             IsUnconditional = saver is not null,
-            Began = (_, ledger) => SeenProgress = Math.Max(SeenProgress, ledger.Coverage),
+            Began = source.Kind == SourceKind.Saver ? null : (_, ledger) => NoteSeen(ledger),
             Arrived = (_, _, _) => RestartTimeout(),
         };
         (Failure failure, ModelInfo model) = await copy(peer, request).ConfigureAwait(false);
@@ -70,6 +70,12 @@ internal sealed class JoinCopier(
             HasStaleAverages = source.Kind == SourceKind.Relay && manifest is not null && IsUpdatedByPackets(model, manifest),
         };
         return new Response<BootstrapResult>(Failure: default, result);
+    }
+
+    private void NoteSeen(Ledger ledger)
+    {
+        if (ExperimentCheck.IsWorthKeeping(ledger.Coverage))
+            SeenSteps = Math.Max(SeenSteps, ledger.ContainedSteps);
     }
 
     /// <summary>Returns true if the relay's weights are newer than its last whole copy, which alone refreshes moving averages.</summary>

@@ -22,9 +22,6 @@ internal sealed class LateJoin(
     /// <summary>The time at which the saver has last responded, or else at which the join began.</summary>
     private TimeSpan _heardSaverAt = context.Now;
 
-    /// <inheritdoc cref="BootstrapResult.MissedSteps"/>
-    private long _missedSteps;
-
     /// <summary>The worker that has the final model of this program's last run; null if this one has it too, or there was none.</summary>
     public string? Saver { get; init; }
 
@@ -62,7 +59,6 @@ internal sealed class LateJoin(
                     Response<BootstrapResult> copied = await copier.CopyAsync(RouteTo(source), source, Saver).ConfigureAwait(false);
                     if (copied.IsSuccess)
                         return End(copied.Value, isFurthest: false);
-                    NoteMissed(source.Model!.Value);
                     Replace(source, source.Failed(copied.Failure));
                     break;
                 case JoinStep.GiveUpOn(SourceKind kind):
@@ -76,7 +72,7 @@ internal sealed class LateJoin(
                 case JoinStep.Refuse(string reason):
                     return new BootstrapResult { Refusal = reason };
                 default:
-                    var result = new BootstrapResult { Reason = WhyNoCopy(), MissedSteps = _missedSteps };
+                    var result = new BootstrapResult { Reason = WhyNoCopy(), MissedSteps = copier.SeenSteps };
                     return End(result, isFurthest: !isPeerAhead);
             }
         }
@@ -120,14 +116,6 @@ internal sealed class LateJoin(
         OnlyRelayHasModel = heartbeats.Id.Number <= 1 && heartbeats.View.Trainers <= 1 && RelayHasModel(),
         RelayTimeout = context.Options.OutageTimeout + context.Deadline,
     };
-
-    private void NoteMissed(in ModelInfo model)
-    {
-        // If each worker has its own data, only a ledger tells the progress.
-        double progress = Math.Max(copier.SeenProgress, (double)model.ContainedSteps / PlannedSteps ?? 0);
-        if (progress >= ExperimentCheck.MinKeptProgress)
-            _missedSteps = Math.Max(_missedSteps, (long)model.ContainedSteps);
-    }
 
     /// <summary>Moves a source behind the others, so that those which fail take turns.</summary>
     private void Replace(JoinSource before, JoinSource after)

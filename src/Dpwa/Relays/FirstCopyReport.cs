@@ -1,6 +1,5 @@
 using Dpwa.Execution;
 using Dpwa.Monitoring;
-using Dpwa.StateTransfer;
 
 namespace Dpwa.Relays;
 

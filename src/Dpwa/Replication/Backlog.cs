@@ -1,5 +1,4 @@
 using Dpwa.Progress;
-using Dpwa.Reconciliation;
 
 namespace Dpwa.Replication;
 
@@ -10,6 +9,9 @@ namespace Dpwa.Replication;
 /// </remarks>
 internal sealed class Backlog
 {
+    /// <summary>The steps in which a worker publishes most of a residual on a fast link, and decides whether to copy a model.</summary>
+    private const int StepsToSend = 10;
+
     private bool _isHolding;
     private long _sentAtStep;
 
@@ -26,11 +28,11 @@ internal sealed class Backlog
     /// <param name="unsentSteps">Their steps.</param>
     public void Publish(long step, RangeSet unsent, uint unsentSteps)
     {
-        if (_isHolding && unsentSteps > Reconciler.FewSteps)
+        if (_isHolding && unsentSteps > StepsToSend && !unsent.IsEmpty)
         {
             Samples.CopyFrom(unsent);
             Steps = unsentSteps;
-            _sentAtStep = step + Reconciler.FewSteps;
+            _sentAtStep = step + StepsToSend;
         }
         else if (step >= _sentAtStep)
         {

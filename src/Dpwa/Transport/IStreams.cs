@@ -38,6 +38,9 @@ internal interface IStreams
 /// <summary>The measurements of the streams that carry this worker's broadcasts.</summary>
 internal interface ILinkSpeeds
 {
+    /// <summary>The number of streams on which each broadcast is sent.</summary>
+    int Streams { get; }
+
     /// <summary>The longest round trip of a stream, without any queue. Through a relay, it counts twice.</summary>
     TimeSpan RoundTrip { get; }
 
@@ -56,9 +59,6 @@ internal interface INeighbors : ILinkSpeeds
 {
     /// <summary>The number of workers whose broadcasts reach this one, directly or through a neighbor.</summary>
     int Sources { get; }
-
-    /// <summary>The number of streams on which each broadcast is sent.</summary>
-    int Streams { get; }
 
     /// <summary>Whether there is a stream to a relay that keeps the model.</summary>
     bool FeedsRelay { get; }

@@ -109,6 +109,7 @@ internal static class RunChecker
 
         // A checkpoint from before all workers have met can count as that of another run. Without a plan, that only warns.
         SimulatedWorker[] holders = [.. run.Workers.Where(worker => worker is { Result.HasFinalModel: true, WasKilled: false })
+            .Where(worker => !worker.IsPreempted || worker.Result!.Summary.IsFinal || !run.Scenario.DrawsTransferSteps)
             .Where(worker => run.Scenario.HasPlan || worker.Logs.Of(nameof(LogMessages.PeerIsInOtherRun)) is [])];
         if (!run.WasCutOff && holders.Any(worker => !worker.Weights.SequenceEqual(holders[^1].Weights)))
             yield return "connected workers have ended with different models";

@@ -55,7 +55,7 @@ internal static class RelayCatalog
         if (file.Exists)
         {
             KeptRun? model = file.TryDescribe();
-            DateTimeOffset time = model?.WeightsTime ?? File.GetLastWriteTimeUtc(File.Exists(file.Newest) ? file.Newest : file.Previous);
+            DateTimeOffset time = model?.WeightsTime ?? file.SavedAt;
             listing.AgeSeconds = Math.Max(0, (long)(now - time).TotalSeconds);
             DescribeModel(listing, model);
         }

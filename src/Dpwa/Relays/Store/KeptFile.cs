@@ -16,6 +16,9 @@ internal sealed class KeptFile(string path)
     /// <summary>Whether there have been files, and all of them were found damaged.</summary>
     public bool IsLost => !Exists && (WasNewestDamaged || File.Exists(DamagedPathOf(Previous)));
 
+    /// <summary>The time of the last save, if a file <see cref="Exists"/>.</summary>
+    public DateTimeOffset SavedAt => WriteTimeOf(File.Exists(Newest) ? Newest : Previous);
+
     public bool WasNewestDamaged => File.Exists(DamagedPathOf(Newest));
 
     /// <summary>Reads only the header of the newest file that has a valid one. Returns null if none has. It changes no file.</summary>
@@ -29,7 +32,7 @@ internal sealed class KeptFile(string path)
         var run = KeptRun.Of(file);
         PassiveCopy copy = memoryFor(run.Manifest);
         file.Load([.. LiveTensor.Of(copy.Memory)]);
-        copy.Publish(run.Manifest, run.Info, run.Ledger, run.WeightsTime ?? File.GetLastWriteTimeUtc(path));
+        copy.Publish(run.Manifest, run.Info, run.Ledger, run.WeightsTime ?? WriteTimeOf(path));
     }
 
     /// <summary>Writes a copy while messages change it. The ledger is taken first, so the weights have at least what it counts.</summary>
@@ -42,6 +45,8 @@ internal sealed class KeptFile(string path)
         BestEffort.Run(() => File.Move(path, Previous, overwrite: true));
         CheckpointFile.Write(path, LiveTensor.Of(copy.Memory), [run.ToMetadata()], mode: DurableFile.OwnerOnly);
     }
+
+    private static DateTimeOffset WriteTimeOf(string path) => new(File.GetLastWriteTimeUtc(path), TimeSpan.Zero);
 
     private static string DamagedPathOf(string path) => $"{path}.damaged";
 

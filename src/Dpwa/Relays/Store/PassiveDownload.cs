@@ -26,7 +26,7 @@ internal sealed class PassiveDownload(WorkerContext context, Manifest manifest, 
     private readonly Dictionary<PullClient, Source> _sources = [];
     private readonly Ledger _firstLedger = new();
 
-    /// <summary>The steps that all sources of the last round had. A later fragment without them would undo their broadcasts.</summary>
+    /// <summary>The steps that all recent sources have. A later fragment without them would undo their broadcasts.</summary>
     private readonly Ledger _common = new();
     private ModelInfo? _first;
 
@@ -63,7 +63,7 @@ internal sealed class PassiveDownload(WorkerContext context, Manifest manifest, 
             if (useful is not [])
             {
                 progressedAt = context.Now;
-                Record(useful);
+                Record(useful[0], origin);
                 continue;
             }
 
@@ -125,10 +125,17 @@ internal sealed class PassiveDownload(WorkerContext context, Manifest manifest, 
         if (_missing.Take(source.Download.FragmentBytes) is not { } range)
             return false;
         source.Failure = await source.Download.FetchAsync(range, copy.Memory).ConfigureAwait(false);
-        if (!source.Failure.Exists && Sharers is not null)
-            source.Failure = CheckFit(source.Download);
         if (!source.Failure.Exists)
+        {
+            source.AwaitedSince ??= context.Now;
+            source.Failure = Sharers is null ? default : CheckFit(source.Download);
+        }
+
+        if (!source.Failure.Exists)
+        {
+            source.AwaitedSince = context.Now;
             return true;
+        }
 
         source.FailedAt = context.Now;
         _missing.Add(range);
@@ -150,17 +157,20 @@ internal sealed class PassiveDownload(WorkerContext context, Manifest manifest, 
         return fits ? default : new Failure(FailureKind.NothingNewer, "its model lacks steps that the copy has");
     }
 
-    private void Record(Source[] useful)
+    private void Record(Source sender, PullClient origin)
     {
-        _common.CopyFrom(useful[0].Download.Ledger);
         if (_first is null)
         {
-            _first = useful[0].Download.Info;
-            _firstLedger.CopyFrom(_common);
+            _first = sender.Download.Info;
+            _firstLedger.CopyFrom(sender.Download.Ledger);
+            _common.CopyFrom(_firstLedger);
         }
 
-        foreach (Source source in useful)
-            TensorPrimitives.Min<uint>(_common.Steps, source.Download.Ledger.Steps, _common.Steps);
+        // On a slow link, workers hear of each other's steps later than this side. One that lags gets time to catch up.
+        uint[] least = sender.Download.Ledger.Steps.ToArray();
+        foreach (Source source in _sources.Values.Where(source => context.Now < source.AwaitedSince + 2 * origin.Timeout))
+            TensorPrimitives.Min<uint>(least, source.Download.Ledger.Steps, least);
+        TensorPrimitives.Max<uint>(_common.Steps, least, _common.Steps);
         Arrived?.Invoke(copy.Memory.Length - _missing.Bytes, _first!.Value, _common);
     }
 
@@ -172,5 +182,8 @@ internal sealed class PassiveDownload(WorkerContext context, Manifest manifest, 
         public Failure Failure { get; set; }
 
         public TimeSpan? FailedAt { get; set; }
+
+        /// <summary>The time of its last useful fragment, or else of its first response.</summary>
+        public TimeSpan? AwaitedSince { get; set; }
     }
 }

@@ -58,11 +58,17 @@ internal sealed class TlsDuplex : IDuplex
     }
 
     /// <inheritdoc/>
-    public void OnHandshakeProgress(Action progressed) => _stream.Progressed = () =>
+    /// <remarks>A stranger's bytes count only once they have formed a whole ClientHello.</remarks>
+    public void OnHandshakeProgress(Action progressed)
     {
-        if (Identity is null)
-            progressed();
-    };
+        bool isClient = !_isAccepting;
+        _handshake.Answered = progressed;
+        _stream.Progressed = () =>
+        {
+            if (Identity is null && (isClient || _handshake.HasAnswered))
+                progressed();
+        };
+    }
 
     /// <summary>Performs the handshake of the side that has connected. Without an expected name, any member may answer.</summary>
     /// <exception cref="TransportException">The other side is not the expected worker, or rejects this one.</exception>

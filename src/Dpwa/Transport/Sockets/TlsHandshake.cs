@@ -30,6 +30,9 @@ internal sealed class TlsHandshake(
     /// <summary>Whether a client has sent a complete ClientHello, and this side has answered it.</summary>
     public bool HasAnswered { get; private set; }
 
+    /// <summary>Called when <see cref="HasAnswered"/> becomes true.</summary>
+    public Action? Answered { get; set; }
+
     /// <summary>Whether the cipher suite has forward secrecy and AEAD. Windows cannot restrict the suites before the handshake.</summary>
     private bool IsStrong => tls.SslProtocol > SslProtocols.Tls12 || tls.NegotiatedCipherSuite
         is TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256 or TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256
@@ -88,7 +91,12 @@ internal sealed class TlsHandshake(
             Task handshake = AuthenticateAsServerAsync();
             while (!handshake.IsCompleted)
             {
-                HasAnswered |= stream.Unsent > 0;
+                if (!HasAnswered && stream.Unsent > 0)
+                {
+                    HasAnswered = true;
+                    Answered?.Invoke();
+                }
+
                 await stream.DrainAsync().ConfigureAwait(false);
                 await socket.WhenReadableAsync().ConfigureAwait(false);
                 stream.Continue();

@@ -65,7 +65,7 @@ public sealed class RelayStoreTests
         PollingWorker joiner = fleet.Start(0);
         fleet.RunUntil(() => joiner.StepsTaken > 0);
 
-        Assert.InRange(joiner.FirstWeights![1] / fleet.Workers[0].Weights[1], 0.7, 1.1);
+        Assert.InRange(joiner.FirstWeights!.Average() / fleet.Workers[0].Weights.Average(), 0.7, 1.1);
         Assert.InRange((fleet.Cluster.Now - began).TotalSeconds, 0, 0.7 * sizeof(float) * length / (2 * 200_000));
     }
 

@@ -73,23 +73,24 @@ public class WireTests
         await Eventually.Is(() => Inside.Open(worker.Node) == 1, "only the good peer is connected");
     }
 
-    /// <summary>The bytes of a handshake do not count as progress.</summary>
     [Fact]
-    public async Task A_byte_by_byte_handshake_does_not_extend_the_timeout()
+    public async Task A_whole_client_hello_extends_the_timeout_but_its_single_bytes_do_not()
     {
         await using AttackedWorker worker = await AttackedWorker.Published(change: o => o with { ClusterKey = Identities.Source });
         using RawClient client = await RawClient.Connect(worker.Port);
         ManualTimer timeout = await worker.Time.RunningTimerAsync();
         TimeSpan? due = timeout.Due;
-        foreach (byte next in await Hello())
+        byte[] hello = await Hello();
+        foreach (byte next in hello)
         {
+            Assert.Equal(due, timeout.Due);
             worker.Time.Skip(TimeSpan.FromMilliseconds(1));
             await client.Send(new[] { next });
         }
 
         // The worker answers only when it has read them all.
         await client.Exactly(1);
-        Assert.Equal(due, timeout.Due);
+        Assert.Equal(due + TimeSpan.FromMilliseconds(hello.Length), timeout.Due);
     }
 
     [Fact]

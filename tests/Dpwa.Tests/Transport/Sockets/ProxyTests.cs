@@ -71,6 +71,17 @@ public sealed class ProxyTests : IDisposable
     }
 
     [Fact]
+    public async Task If_the_proxy_stays_silent_the_connection_is_direct()
+    {
+        using var target = new TcpListener(IPAddress.Loopback, 0);
+        target.Start();
+
+        using NonBlockingSocket direct = await ConnectAsync("http://", "127.0.0.1", ((IPEndPoint)target.LocalEndpoint).Port);
+
+        Assert.Equal(((IPEndPoint)target.LocalEndpoint).Port, ((IPEndPoint)direct.Socket.RemoteEndPoint!).Port);
+    }
+
+    [Fact]
     public async Task A_failure_names_the_proxy_and_its_answer_but_not_its_password()
     {
         Task<NonBlockingSocket> connecting = ConnectAsync("socks5://me:secret@", "127.0.0.1", 1);

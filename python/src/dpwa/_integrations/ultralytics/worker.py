@@ -16,9 +16,8 @@ from ..._frameworks import require_members
 from ..._native import received
 from ..._native.log import LOGGER
 from ..._patches.members import replaced
-from ..._process import identity, nesting
+from ..._process import identity, nesting, program
 from ..._training.resumption import KEY
-from .. import standby
 from ..history import History, HistoryPart
 from ..overrides import Function
 from ..session import LoopEnd, Session

@@ -1,4 +1,4 @@
-namespace Dpwa.StateTransfer;
+namespace Dpwa.Monitoring;
 
 /// <summary>Decides when the progress of a long transfer is logged, and estimates the time that is left.</summary>
 /// <param name="began">The time from which the transfer is observed.</param>
