@@ -84,15 +84,18 @@ class Fleet(contextlib.AbstractContextManager):
 
 
 class Machine:
-    """A new machine that joins the run. Its `kind` is "nat", or the name of its proxy."""
+    """A new machine that joins the run. Its `kind` is "nat", or the name of its proxy.
 
-    def __init__(self, fleet: Fleet, kind: str = "nat") -> None:
+    `options` are those of dpwa run.
+    """
+
+    def __init__(self, fleet: Fleet, kind: str = "nat", options: Sequence[str] = ()) -> None:
         fleet.machines.append(self)
         self.folder = new_folder(fleet.folder / f"machine{len(fleet.machines)}")
         (self.folder / "dpwa.yaml").write_text(f"method: {fleet.method}\n")
         self.namespace = fleet.internet.add_machine(PROXIES.get(kind))
         train = [sys.executable, Path(__file__).with_name("train.py"), *fleet.arguments]
-        line = ["run", "--no-pin", "--join", fleet.token, "--", *train]
+        line = ["run", "--no-pin", "--join", fleet.token, *options, "--", *train]
         self.process = fleet.start(
             self.namespace, self.folder, "output", *line, **PROXIES.get(kind, {})
         )

@@ -4,7 +4,7 @@ It notes its samples, and the bytes that it publishes.
 
     python train.py TEXT SAMPLES PAUSE [WIDTH]
 
-A pause in each step stands for the time of a GPU, so that six workers fit on two cores.
+Each step lasts at least PAUSE seconds, which stand for a GPU, so that six workers fit on two cores.
 """
 
 from __future__ import annotations
@@ -59,6 +59,9 @@ model = Gpt()
 optimizer = torch.optim.AdamW(model.parameters(), 3e-3 * (48 / WIDTH) ** 0.5, fused=True)
 loader = DataLoader(range(samples), BATCH, shuffle=True)
 loader = dpwa.join(model, optimizer, loader, epochs=1, scheduler=schedule)
+began = time.monotonic()
+if loader.training.progress > 0:  # the first read joins the run
+    Path("joined").write_text(f"{time.monotonic() - began}")
 
 with open("samples", "a", buffering=1) as read, open("published", "a", buffering=1) as published:
     for batch in loader:
@@ -67,7 +70,7 @@ with open("samples", "a", buffering=1) as read, open("published", "a", buffering
         loss = model(batch)
         loader.training.loss = loss
         loss.backward()
-        time.sleep(pause)
+        time.sleep(max(0, began + pause - time.monotonic()))
         print(loader.training.progress, *batch.tolist(), file=read)
         optimizer.step()
         send_rate = loader.training.worker.status()["decisions"]["sendRate"]

@@ -104,7 +104,9 @@ internal static class JoinRules
             return new JoinStep.Refuse($"{failure.Text}. {ExperimentCheck.StartAnew}");
         if (!failure.IsTransient || !own.OnlyRelayHasModel)
             return null;
-        if (idle > own.RelayTimeout)
+
+        // A busy relay is replacing its copy, which ends when that makes no progress.
+        if (idle > own.RelayTimeout && failure.Kind != FailureKind.Busy)
             return new JoinStep.Refuse($"only the relay has its model, and {failure.Text}. Start the relay, and try again");
         return new JoinStep.Ask(relay);
     }

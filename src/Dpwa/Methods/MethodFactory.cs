@@ -107,7 +107,7 @@ internal static class MethodFactory
         {
             Name = method.Name,
             Join = new MethodJoin(download.CopyAsync, peer => method.RequiresCommonModel && copies.CatchesUpWith(peer)),
-            Advice = sharesAnchor ? new LinkAdvice(context, parts.Heartbeats, policies, weights) : null,
+            Advice = sharesAnchor ? new LinkAdvice(context, parts.Heartbeats, policies, parts.Server.Pinned, weights) : null,
         };
     }
 

@@ -210,6 +210,28 @@ class TestOneRun:
         best = str(folder / "weights/best.pt")
         yolo.finish(yolo.start("user", sys.executable, "-c", LOAD, best, str(yolo.data)))
 
+    def test_a_stopped_run_continues_where_it_was_and_pull_writes_its_files(self, yolo):
+        from safetensors import safe_open
+
+        join = yolo.start_relay()
+        program = yolo.program(pauses={"first": [EPOCHS // 2, "never"]})
+        first = join("first", program)
+        until(lambda: yolo.has_signal(f"first-epoch-{EPOCHS // 2}"))
+        yolo.finish(yolo.start("user", *DPWA, "stop", "--all", yolo.token), first)
+
+        yolo.finish(yolo.start("user", *DPWA, "pull", yolo.token, "model.safetensors"))
+        with safe_open(yolo.folder / "user/model.safetensors", "pt") as file:
+            assert float(file.metadata()["dpwa.progress"]) == pytest.approx(0.5, abs=0.02)
+        yolo.finish(join("second", program))
+        yolo.assert_all_read(at_most=1.05)
+
+        yolo.finish(yolo.start("pc", *DPWA, "pull", yolo.token, "--", *program, MACHINE="pc"))
+        pulled, saved = (
+            torch.load(yolo.run_folder(machine) / "weights/best.pt", weights_only=False)["model"]
+            for machine in ("pc", "second")
+        )
+        torch.testing.assert_close(list(pulled.parameters()), list(saved.parameters()))
+
     def test_the_guide_turns_a_pulled_file_into_a_checkpoint_with_the_best_weights(
         self, yolo, tmp_path
     ):

@@ -3,13 +3,14 @@ using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Policies;
 using Dpwa.Progress;
+using Dpwa.StateTransfer;
 using Dpwa.Transport;
 using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Methods.OneWay;
 
 /// <summary>Says once if the packets of sparse gossip show that the network could carry whole models, or why it is too slow.</summary>
-internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, WorkerPolicies policies, long weights)
+internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, WorkerPolicies policies, PinnedSnapshots pins, long weights)
 {
     /// <summary>Beyond this <see cref="TransferTime"/>, other workers add little; see will-it-pay-off.md.</summary>
     public const double MaxTransferTime = 1000;
@@ -46,9 +47,9 @@ internal sealed class LinkAdvice(WorkerContext context, Heartbeats heartbeats, W
 
     private void WarnIfSlow(double bytesPerSecond, ILinkSpeeds links)
     {
-        // While a peer is away, the rate of its stream says nothing about the link.
+        // While a peer is away, or gossip gives way to a copy, the rate of a stream says nothing about the link.
         double bytesPerStep = bytesPerSecond * policies.StepTime.TotalSeconds;
-        bool isKnown = bytesPerStep > 0 && !heartbeats.View.AnyIs(MemberStatus.Suspect);
+        bool isKnown = bytesPerStep > 0 && !heartbeats.View.AnyIs(MemberStatus.Suspect) && pins.CopyRate == 0;
         double transferTime = isKnown ? TransferTime(weights, bytesPerStep) : 0;
         TimeSpan roundTrip = links.RoundTrip;
         double roundTripSteps = isKnown && roundTrip >= MinLongRoundTrip ? roundTrip / policies.StepTime : 0;

@@ -29,6 +29,7 @@ public sealed class SlowUploadTests
         fleet.Cluster.Run(Upload / 2);
         Assert.InRange(rateDuringCopy / SendRateOf(workers[0]), 0.15, 0.5);
         Assert.Null(fleet.Relay.RelayStore!.FirstCopy);
+        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.LinkIsSlow)));
     }
 
     [Theory]
