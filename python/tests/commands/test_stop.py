@@ -109,7 +109,9 @@ def test_a_stop_during_an_evaluation_does_not_wait_for_it_or_keep_its_weights(ru
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_the_relay_has_the_work_of_a_lone_worker_whose_upload_takes_300_steps(run, is_killed):
     steps = 1400
-    first = run.join("first", "trainer", "--steps", steps, options=["--max-upload", f"{SLOW_UPLOAD}"])
+    first = run.join(
+        "first", "trainer", "--steps", steps, options=["--max-upload", f"{SLOW_UPLOAD}"]
+    )
     await_step("first", steps // 2)
 
     first.terminate()
