@@ -33,9 +33,9 @@ internal static unsafe partial class Exports
     });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_undo_changes")]
-    public static Status UndoChanges(long worker) => OnModel(worker, static own =>
+    public static Status UndoChanges(long worker, int* isSafe) => OnModel(worker, own =>
     {
-        own.Worker.UndoChanges();
+        At(isSafe) = own.Worker.TryUndoChanges() ? 1 : 0;
         return true;
     });
 

@@ -468,9 +468,10 @@ int32_t dpwa_weights_loaded(int64_t worker);
  * can find such a value a few steps late. It loads the whole model, so skip it if you know that the tensors are finite. */
 int32_t dpwa_restore_if_not_finite(int64_t worker);
 
-/* If the tensors have changed since the last step, restores them from the published weights of sparse gossip. Call it
- * before the final merge if a signal has interrupted the program, which may have swapped in other weights to evaluate them. */
-int32_t dpwa_undo_changes(int64_t worker);
+/* If the program has swapped other weights in since the last step, as for an evaluation, restores the published ones. Call
+ * it before the final merge if a signal has interrupted the program.
+ * is_safe: receives 0 if the method cannot do that now. Then merge only after the next step. */
+int32_t dpwa_undo_changes(int64_t worker, int32_t *is_safe);
 
 /* Declares the plan of the run. If you resume, call dpwa_load first. After a final merge, it starts a new run. */
 int32_t dpwa_begin_plan(int64_t worker, const dpwa_plan *plan);

@@ -13,7 +13,7 @@ internal sealed class HeldRank
     public bool RelayHasModel { get; set; }
 
     /// <summary>Whether a relay or a run that had started has given the rank, so that the worker must not train alone.</summary>
-    public bool ExpectsContact { get; init; }
+    public bool ExpectsContact { get; set; }
 
     /// <summary>Receives the summary of a run that needs no more training, and null while the worker's latest run does.</summary>
     public required Action<RunSummary?> Report { get; init; }

@@ -116,9 +116,12 @@ public readonly record struct BootstrapResult(string? Peer, double Clock, long S
     /// <summary>The reason why the worker must not train at all, or null.</summary>
     internal string? Refusal { get; init; }
 
-    /// <summary>The steps of a model with progress worth keeping that the worker has failed to copy; 0 if there was none.</summary>
-    internal long MissedSteps { get; init; }
+    /// <summary>The models with progress worth keeping that the worker has failed to copy, or null.</summary>
+    internal SeenModel[]? Missed { get; init; }
 
     /// <summary>Whether the moving averages in the copy are older than its weights.</summary>
     internal bool HasStaleAverages { get; init; }
 }
+
+/// <summary>A model that a worker has begun to download: the ID of its source, and the steps of all workers in it.</summary>
+internal readonly record struct SeenModel(ulong Source, long Steps);

@@ -15,8 +15,8 @@ internal sealed class JoinRefusals(
 {
     private bool _hasCheckedContinuation;
 
-    /// <inheritdoc cref="BootstrapResult.MissedSteps"/>
-    private long _missedSteps;
+    /// <inheritdoc cref="BootstrapResult.Missed"/>
+    private SeenModel[] _missed = [];
 
     public required WorkerStart Start { get; init; }
 
@@ -52,22 +52,24 @@ internal sealed class JoinRefusals(
             ThrowIfFinishedBefore(handover.LatestTraining);
         if (!_hasCheckedContinuation)
             CheckContinuation(joined);
-        _missedSteps = Math.Max(_missedSteps, joined.MissedSteps);
-        if (_missedSteps > 0)
+        _missed = joined.Missed ?? _missed;
+        if (_missed is not [])
             ThrowIfMissedModelIsLost();
     }
 
     /// <summary>After a failed copy, this worker may train only as long as a peer can still give it the run's model.</summary>
     private void ThrowIfMissedModelIsLost()
     {
-        // The relay's copy, or that of a peer, may be older than the model that was missed.
-        if (ledgers.KnownSteps >= _missedSteps || ledgers.ReplacedAt > 0)
+        bool hasCaughtUp = ledgers.ReplacedAt > 0 || ledgers.KnownSteps >= _missed.Max(model => model.Steps);
+        if (hasCaughtUp)
         {
-            _missedSteps = 0;
+            _missed = [];
             return;
         }
 
-        bool hasSource = heartbeats.View.Live.Any(peer => peer.HasStepped) || Relays?.Saved is { Run: > 0 };
+        // Any other peer may be a joiner that has missed the model too.
+        bool hasSource = heartbeats.View.Live.IntersectBy(_missed.Select(model => model.Source), peer => peer.Id).Any()
+            || Relays?.Saved is { Run: > 0 };
         if (!hasSource && !Watch.IsEnding && handover.Experiment.RefusalByLostProgress() is { } reason)
             throw Refused(reason);
     }

@@ -43,7 +43,7 @@ internal sealed class TrainerWiring(WorkerParts worker)
 
     private PeerProbe CreateProbe()
     {
-        var contact = new FirstContact(_parts.Context, _parts.Heartbeats, worker.Relays, worker.ExpectsContact);
+        var contact = new FirstContact(_parts.Context, _parts.Heartbeats, worker.Relays, worker.ExpectsContact, worker.NoteContact);
         return new PeerProbe(_parts.Context, _parts.Transport, _parts.Heartbeats, worker.Addresses, contact);
     }
 

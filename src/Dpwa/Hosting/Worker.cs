@@ -186,11 +186,11 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         return Steps.RestoreIfNotFinite();
     }
 
-    /// <inheritdoc cref="Methods.IMethod.UndoChanges"/>
-    public void UndoChanges()
+    /// <inheritdoc cref="Methods.IMethod.TryUndoChanges"/>
+    public bool TryUndoChanges()
     {
         using CallGuard.Scope call = _guard.Enter();
-        _parts.Model!.Method.UndoChanges();
+        return _parts.Model!.Method.TryUndoChanges();
     }
 
     /// <summary>Declares the plan of a loop. After a final merge, that begins a new run.</summary>

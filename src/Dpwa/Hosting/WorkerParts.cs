@@ -148,6 +148,13 @@ internal sealed class WorkerParts
         (worker == Endpoint.Name && Endpoint.Options.HeldRank is { ExpectsContact: true })
         || Start.Launcher?.HasMark(worker, WorkerMark.ExpectsContact) is true;
 
+    /// <summary>Records that this worker has reached its run.</summary>
+    public void NoteContact()
+    {
+        Endpoint.Options.HeldRank?.ExpectsContact = false;
+        Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.ExpectsContact);
+    }
+
     /// <summary>Shuts down, and ends what is still in progress.</summary>
     public void Close()
     {

@@ -10,8 +10,9 @@ namespace Dpwa.Join;
 /// <param name="heartbeats">Its peers.</param>
 /// <param name="relays">The addresses of the token; null without one.</param>
 /// <param name="expectsContact">Returns true for each of this machine's workers, if a relay or a live run has admitted them.</param>
+/// <param name="made">Makes that false for this worker from now on, also after a restart.</param>
 internal sealed class FirstContact(
-    WorkerContext context, Heartbeats heartbeats, RendezvousSessions? relays, Func<string, bool> expectsContact)
+    WorkerContext context, Heartbeats heartbeats, RendezvousSessions? relays, Func<string, bool> expectsContact, Action made)
 {
     private static readonly TimeSpan MaxWait = TimeSpan.FromSeconds(40);
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
@@ -33,6 +34,8 @@ internal sealed class FirstContact(
             await context.PauseAsync(Pause).ConfigureAwait(false);
         }
 
+        if (IsMade)
+            made();
         return null;
     }
 

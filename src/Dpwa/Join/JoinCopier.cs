@@ -25,8 +25,8 @@ internal sealed class JoinCopier(
     /// <summary>The time from which the join's timeouts count. Each part of a model that arrives moves it forward.</summary>
     public TimeSpan ProgressedAt { get; private set; }
 
-    /// <summary>The steps of the furthest model whose download has begun; 0 unless its progress is worth keeping.</summary>
-    public long SeenSteps { get; private set; }
+    /// <summary>The models whose download has begun, if their progress is worth keeping.</summary>
+    public List<SeenModel> Seen { get; } = [];
 
     public void RestartTimeout() => ProgressedAt = context.Now;
 
@@ -43,7 +43,7 @@ internal sealed class JoinCopier(
         var request = new DownloadRequest("to join the run", FetchPurpose.Copy)
         {
             IsUnconditional = saver is not null,
-            Began = source.Kind == SourceKind.Saver ? null : (_, ledger) => NoteSeen(ledger),
+            Began = source.Kind == SourceKind.Saver ? null : NoteSeen,
             Arrived = (_, _, _) => RestartTimeout(),
         };
         (Failure failure, ModelInfo model) = await copy(peer, request).ConfigureAwait(false);
@@ -51,8 +51,7 @@ internal sealed class JoinCopier(
             return new Response<BootstrapResult>(failure);
 
         // Another peer may have finished the download for one that was lost.
-        if (!context.Peers.IsRelay(model.Sender))
-            peer = context.Peers.Record(model.Sender) ?? peer;
+        peer = context.Peers.Record(model.Sender) ?? peer;
         ledgers.JoinedLate((long)model.Step);
         Manifest? orphan = source.Manifest is { IsOrphaned: true } ? source.Manifest : null;
         Manifest? manifest = orphan ?? await FetchLiveManifestAsync(peer).ConfigureAwait(false);
@@ -72,10 +71,10 @@ internal sealed class JoinCopier(
         return new Response<BootstrapResult>(Failure: default, result);
     }
 
-    private void NoteSeen(Ledger ledger)
+    private void NoteSeen(ModelInfo model, Ledger ledger)
     {
         if (ExperimentCheck.IsWorthKeeping(ledger.Coverage))
-            SeenSteps = Math.Max(SeenSteps, ledger.ContainedSteps);
+            Seen.Add(new SeenModel(model.Sender, ledger.ContainedSteps));
     }
 
     /// <summary>Returns true if the relay's weights are newer than its last whole copy, which alone refreshes moving averages.</summary>

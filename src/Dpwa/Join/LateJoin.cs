@@ -72,7 +72,7 @@ internal sealed class LateJoin(
                 case JoinStep.Refuse(string reason):
                     return new BootstrapResult { Refusal = reason };
                 default:
-                    var result = new BootstrapResult { Reason = WhyNoCopy(), MissedSteps = copier.SeenSteps };
+                    var result = new BootstrapResult { Reason = WhyNoCopy(), Missed = [.. copier.Seen] };
                     return End(result, isFurthest: !isPeerAhead);
             }
         }

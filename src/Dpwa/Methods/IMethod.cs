@@ -40,10 +40,9 @@ internal interface IMethod : IPeerUpdates, IDisposable
     /// <returns>true if the parameters have been restored; otherwise, false.</returns>
     bool RestoreIfNotFinite() => false;
 
-    /// <summary>Resets the live model to the shared state if the program has changed it since the last step.</summary>
-    void UndoChanges()
-    {
-    }
+    /// <summary>Resets the live model to the shared state if the program has swapped other weights in since the last step.</summary>
+    /// <returns>false if the method cannot tell or undo that now; otherwise, true.</returns>
+    bool TryUndoChanges() => false;
 
     /// <summary>Makes the live model the shared state for the final merge. Returns null if readers hold every snapshot for now.</summary>
     LastModel? TryFinish();

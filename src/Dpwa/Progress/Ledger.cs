@@ -275,6 +275,14 @@ internal sealed class Ledger
         JoinCounts(other);
     }
 
+    /// <summary>Records that a part of this model has come from another one, so that it may lack what that lacks.</summary>
+    public void AddGapsOf(Ledger source)
+    {
+        Learn(source);
+        if (Plan == source.Plan)
+            Gaps.UnionWith(source.Gaps);
+    }
+
     /// <summary>
     /// Adds the samples of another model, but not its steps. Cursors of different plans cannot be combined, so one plan wins,
     /// and the samples that were read under the other are read again.

@@ -47,7 +47,8 @@ internal static partial class Reconciler
     public static bool MaySupplyPartOf(Ledger copy, Ledger helper, in Situation at)
     {
         bool isBehind = IsFarAhead(ProgressKey.Of(copy), ProgressKey.Of(helper), at);
-        return !isBehind && !IsStale(helper, copy, at) && !LacksClearlyMore(helper.MissingSamples, copy.MissingSamples, copy);
+        bool hasLargeGaps = helper.MissingSamples - copy.MissingSamples > StalenessBound(at) * copy.SamplesPerStep;
+        return !isBehind && !IsStale(helper, copy, at) && !hasLargeGaps;
     }
 
     /// <summary>Returns true if one model lacks more samples than another, beyond the tolerance of a ledger; otherwise, false.</summary>

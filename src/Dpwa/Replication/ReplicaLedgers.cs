@@ -304,6 +304,21 @@ internal sealed class ReplicaLedgers(int counter)
         }
     }
 
+    /// <summary>Records that the model has been reset to the anchor, and so lacks the steps that no packet has stood for.</summary>
+    public void DropUnsent()
+    {
+        lock (_lock)
+        {
+            foreach (Ledger ledger in (Ledger[])[_live, _shared])
+            {
+                ledger.Gaps.UnionWith(ledger.Unsent);
+                ledger.Received[counter] -= Math.Min(_newSteps, ledger.Received[counter]);
+            }
+
+            ForgetUnsent();
+        }
+    }
+
     /// <summary>Counts weights that the program has loaded.</summary>
     public void Load()
     {
@@ -353,6 +368,13 @@ internal sealed class ReplicaLedgers(int counter)
             ledger.Join(_shared);
             _shared.CopyFrom(ledger);
         }
+    }
+
+    /// <inheritdoc cref="Ledger.AddGapsOf"/>
+    public void AddGapsOf(Ledger source)
+    {
+        lock (_lock)
+            _shared.AddGapsOf(source);
     }
 
     /// <summary>Updates the history after an exchange has changed the shared state.</summary>

@@ -240,7 +240,9 @@ internal sealed class Download(
             Failure failure = await source.FetchAsync(range, memory).ConfigureAwait(false);
             if (failure.Exists)
                 return failure;
-            bool isHelper = source != _mainSource;
+
+            // The relay's copy may stop following the training, also after it has replaced the main peer.
+            bool isHelper = source != _mainSource || (MainPeer != peer && context.Peers.IsRelay(MainPeer.Id));
             if (isHelper && !wanted.AcceptsHelper!(source.Info!.Value, source.Ledger))
                 return new Failure(FailureKind.NothingNewer, "its model does not fit");
 

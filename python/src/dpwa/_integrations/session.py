@@ -374,8 +374,6 @@ class Session:
         """Leaves the run after an exception."""
         if self.last_training is None:
             return
-        if self.core.is_terminated and self.core.island.size == 1:
-            self.core.hand_over(is_mid_step=True)
         # An unchanged program might catch the error and save. A worker that was rejected or
         # preempted does not have the run's model, so it exits here.
         if self.is_unchanged_program:

@@ -435,7 +435,7 @@ FUNCTIONS: Any = {
     "dpwa_update_wait": (c_int32, [c_int64, c_double, POINTER(Result)]),
     "dpwa_weights_loaded": (c_int32, [c_int64]),
     "dpwa_restore_if_not_finite": (c_int32, [c_int64]),
-    "dpwa_undo_changes": (c_int32, [c_int64]),
+    "dpwa_undo_changes": (c_int32, [c_int64, POINTER(c_int32)]),
     "dpwa_begin_plan": (c_int32, [c_int64, POINTER(Plan)]),
     "dpwa_step": (c_int32, [c_int64, POINTER(StepState)]),
     "dpwa_describe_data": (c_int32, [c_int64, POINTER(Hashes)]),

@@ -478,7 +478,7 @@ class TrainingCore:
         """See :meth:`dpwa.Training.close`."""
         # The merge needs all ranks of an island, and they may not all get here.
         if self.is_terminated and self.island.size == 1:
-            self.hand_over()
+            self.hand_over(is_mid_step=True)
         if self.is_in_run:
             self._leave("left")
         self._release()
@@ -487,25 +487,29 @@ class TrainingCore:
         if not self.on_next_training:
             self.worker.close()
 
-    def hand_over(self, is_mid_step: bool = False) -> None:
+    def hand_over(self, is_mid_step: bool = False) -> bool:
         """Sends a preempted worker's residual to its peers, or its model to the relay if all leave.
 
         Args:
             is_mid_step: Whether a signal has interrupted the script. It may have swapped other
                 weights in for an evaluation.
+
+        Returns:
+            ``False`` if that has to wait for the end of the step.
         """
         if self.stage is not Stage.TRAINING or not self.has_peers or not self.boundaries.taken:
-            return
+            return True
         if not self.position.has_plan:
-            return  # without a plan, a worker that merges would look finished
+            return True  # without a plan, a worker that merges would look finished
         try:
-            if is_mid_step:
-                self.engine.undo_changes()
+            if is_mid_step and not self.engine.try_undo_changes():
+                return False
             self.merge(leaving=True)
         except Exception as error:  # a signal handler may have interrupted another call
             LOGGER.warning(
                 "This worker could not pass its last updates on before leaving: %s", error
             )
+        return True
 
     def _leave(self, outcome: str) -> None:
         self.resumption.end(outcome)
@@ -522,6 +526,8 @@ class TrainingCore:
     def _release(self) -> None:
         if self.stage is Stage.RELEASED:
             return
+        if self.stage is Stage.CREATED and self.engine.termination:
+            self.engine.termination.remove()  # the join has failed
         self.stage = Stage.RELEASED
         self.rates.remove()
         self.skips.end()

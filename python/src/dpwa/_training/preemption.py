@@ -6,7 +6,7 @@ import contextlib
 import signal
 import threading
 from types import FrameType
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import torch
 
@@ -46,12 +46,12 @@ class Preemption(TerminationWatch):
         self._training = training
         self._signal: int | None = None
         self._is_leaving = False
-        self._defaults = {signal.SIGTERM: signal.SIG_DFL}
+        defaults: dict[int, Any] = {signal.SIGTERM: signal.SIG_DFL}
         if handles_interrupt:
-            self._defaults[signal.SIGINT] = signal.default_int_handler  # type: ignore[assignment]
+            defaults[signal.SIGINT] = signal.default_int_handler
         self._defaults = {
             number: default
-            for number, default in self._defaults.items()
+            for number, default in defaults.items()
             if can_set_handlers() and signal.getsignal(number) == default
         }
         for number in self._defaults:
@@ -80,7 +80,7 @@ class Preemption(TerminationWatch):
         if self._is_leaving and not training.is_forked:
             return
         if training.is_forked or not training.boundaries.taken:
-            self._restore_defaults()  # there is nothing to pass on
+            signal.signal(number, self._defaults[number])  # there is nothing to pass on
             signal.raise_signal(number)
             return
 
@@ -108,7 +108,9 @@ class Preemption(TerminationWatch):
         self._is_leaving = True
         training = self._training
         with torch.inference_mode(False):
-            training.hand_over(is_mid_step)
+            self._is_leaving = training.hand_over(is_mid_step)
+        if not self._is_leaving:
+            return
 
         # Only the worker with the merged model may run a script's "except KeyboardInterrupt".
         if self._signal == signal.SIGINT and training.result and training.is_main_worker:

@@ -217,9 +217,15 @@ class WorkerCore:
         function = self._engine.dpwa_suspend if suspends else self._engine.dpwa_stop
         self._handle.notify(function, reason.encode() if reason else None)
 
-    def undo_changes(self) -> None:
-        """Restores the model if the script has changed it since the last step."""
-        self._call(self._engine.dpwa_undo_changes)
+    def try_undo_changes(self) -> bool:
+        """Restores the model if the script has swapped other weights in since the last step.
+
+        Returns:
+            ``False`` if the method cannot do that now.
+        """
+        is_safe = ctypes.c_int32()
+        self._call(self._engine.dpwa_undo_changes, is_safe)
+        return bool(is_safe.value)
 
     def final_merge(self, wait: float | None, leaving: bool) -> MergeCore:
         """See :meth:`dpwa.Worker.final_merge`."""

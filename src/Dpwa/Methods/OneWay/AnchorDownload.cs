@@ -38,6 +38,7 @@ internal sealed class AnchorDownload(
     private TimeSpan _backOffUntil;
     private PeerRecord? _backOffPeer;
 
+    private HelperGaps _helperGaps = new();
     private bool _hasReplaced;
     private DiscardedSteps _discarded;
 
@@ -146,7 +147,7 @@ internal sealed class AnchorDownload(
         {
             results.Add(results.Of(copied.Value, factor: 1, began, replica.Layout.PayloadLength));
             decisions.Met(ExchangeAction.Adopt, own, copied.Value, _discarded);
-            handover.BeginFetch(peer.Id);
+            handover.BeginFetch(copied.Value.Sender);
         }
         else if (!copied.Failure.IsNormal)
         {
@@ -160,6 +161,7 @@ internal sealed class AnchorDownload(
     {
         runner.Release()?.Dispose();
         _source = null;
+        _helperGaps = new();
         _current = request with { Own = replica.Newest };
         replica.AwaitAnchor();
         return _current;
@@ -233,7 +235,10 @@ internal sealed class AnchorDownload(
                 return false;
             if (context.Peers.IsRelay(helper.Sender) && !Reconciler.KeepsStep(ledger, _ledger, at))
                 return false;
-            return Reconciler.MaySupplyPartOf(_ledger, helper: ledger, at);
+            if (!Reconciler.MaySupplyPartOf(_ledger, helper: ledger, at))
+                return false;
+            _helperGaps.Note(helper.Sender, ledger, _ledger);
+            return true;
         }
     }
 
@@ -278,12 +283,10 @@ internal sealed class AnchorDownload(
         if (!IsWorthAdopting(model, request))
             return new(new Failure(FailureKind.NothingNewer, $"the model of {context.Describe(model.Info.Sender)} is not newer"));
 
-        // The first fragments lack what the source has received later, unless this worker has received that too.
-        _ledger.Learn(model.Ledger);
-
-        // The last fragments lack what the source has missed, even if this worker has received it.
-        if (_ledger.Plan == model.Ledger.Plan)
-            _ledger.Gaps.UnionWith(model.Ledger.Gaps);
+        // The first fragments lack what the source has received later, unless this worker has received that too. The last ones
+        // lack what their sources have missed, even if this worker has received it.
+        _ledger.AddGapsOf(model.Ledger);
+        _helperGaps.Take(_ledger.AddGapsOf);
         _discarded = DiscardedSteps.Of(ledgers.LiveLedger(new Ledger()), _ledger);
         Response<ModelInfo> result = transfer.Adopt(isShared ? model with { Ledger = _ledger } : model);
         if (!result.IsSuccess)

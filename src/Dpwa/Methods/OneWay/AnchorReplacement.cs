@@ -72,6 +72,27 @@ internal sealed class AnchorReplacement(
         return false;
     }
 
+    /// <inheritdoc cref="IMethod.TryUndoChanges"/>
+    public bool TryUndoChanges()
+    {
+        live.AwaitDevice();
+        if (!runner.HasAnchor)
+            return false;
+
+        // A change like that of a step is a constraint, or a step that a device has not reported yet.
+        double usualStep = live.Samples.LastStepSquaredNorm;
+        if (staging.Sample() <= LoadThreshold * usualStep)
+            return true;
+
+        MayBeLoaded = false;
+        live.StopDevice();
+        runner.ResetAll();
+        staging.Update();
+        replica.Ledgers.DropUnsent();
+        LoseUnsent();
+        return true;
+    }
+
     public bool TryCreate()
     {
         Snapshot? anchor = live.TryPublishAnchor(out bool isFinite);

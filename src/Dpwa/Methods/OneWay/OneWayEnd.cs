@@ -44,20 +44,6 @@ internal sealed class OneWayEnd(
         return LastModel.KeepsGossiping;
     }
 
-    /// <inheritdoc cref="IMethod.UndoChanges"/>
-    public void UndoChanges()
-    {
-        live.AwaitDevice();
-        if (!runner.HasAnchor || !HasChangedSinceLastStep())
-            return;
-
-        // A program may also swap weights in with a load, which must not become the anchor.
-        replacement.MayBeLoaded = false;
-        live.StopDevice();
-        runner.ResetAll();
-        staging.Update();
-    }
-
     public async Task HandOverAsync()
     {
         if (runner.Residual is null)

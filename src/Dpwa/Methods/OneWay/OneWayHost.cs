@@ -118,7 +118,7 @@ internal sealed class OneWayHost(
 
     public bool RestoreIfNotFinite() => streams.Neighbors is not null && !download.IsAnchorMissing && replacement.RecoverIfNotFinite();
 
-    public void UndoChanges() => end.UndoChanges();
+    public bool TryUndoChanges() => replacement.TryUndoChanges();
 
     public LastModel? TryFinish() => end.TryFinish(stepsToMix: 3 * UnsentStepsAtFault);
 

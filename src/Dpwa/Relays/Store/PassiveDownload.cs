@@ -22,6 +22,8 @@ internal sealed class PassiveDownload(WorkerContext context, Manifest manifest, 
 {
     private const int MaxSources = 4;
 
+    private static readonly Failure NoSource = new(FailureKind.Leaving, "no worker has that model any more");
+
     private readonly MissingRanges _missing = new();
     private readonly Dictionary<PullClient, Source> _sources = [];
     private readonly Ledger _firstLedger = new();
@@ -42,13 +44,15 @@ internal sealed class PassiveDownload(WorkerContext context, Manifest manifest, 
     /// <summary>Whether several sources send at once, each with most of its upload.</summary>
     public bool IsUrgent { get; init; }
 
+    /// <summary>The gaps that the caller must add to the copy, once it has applied the broadcasts.</summary>
+    public HelperGaps HelperGaps { get; } = new();
+
     /// <summary>Returns the failure, if any.</summary>
     /// <param name="origin">The worker or relay that has sent the manifest.</param>
     public async ValueTask<Failure> RunAsync(PullClient origin)
     {
         DateTimeOffset began = context.Time.GetUtcNow();
         TimeSpan progressedAt = context.Now;
-        Failure failure = default;
         _missing.Add(copy.Memory.Layout.Whole);
         while (_missing.Bytes > 0)
         {
@@ -67,7 +71,7 @@ internal sealed class PassiveDownload(WorkerContext context, Manifest manifest, 
                 continue;
             }
 
-            failure = round is [var failed, ..] ? failed.Failure : failure;
+            Failure failure = round.Select(source => source.Failure).FirstOrDefault(one => one.Exists, NoSource);
             if (context.Now >= progressedAt + Patience(failure, origin))
                 return failure;
         }
@@ -153,8 +157,10 @@ internal sealed class PassiveDownload(WorkerContext context, Manifest manifest, 
 
         var at = new Situation(context.Options, MethodKind.Sparse, LiveWorkers: context.Peers.WorkerCount);
         bool isFirstAnchor = (info.Sender, info.Incarnation, info.Sequence) == (first.Sender, first.Incarnation, first.Sequence);
-        bool fits = source.Ledger.KnowsStepsOf(_common) && (isFirstAnchor || Reconciler.MaySupplyPartOf(_firstLedger, source.Ledger, at));
-        return fits ? default : new Failure(FailureKind.NothingNewer, "its model lacks steps that the copy has");
+        if (!source.Ledger.KnowsStepsOf(_common) || !(isFirstAnchor || Reconciler.MaySupplyPartOf(_firstLedger, source.Ledger, at)))
+            return new Failure(FailureKind.NothingNewer, "its model lacks steps that the copy has");
+        HelperGaps.Note(info.Sender, source.Ledger, _firstLedger);
+        return default;
     }
 
     private void Record(Source sender, PullClient origin)

@@ -316,6 +316,7 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
             throw new TransportException(failure);
 
         _follower.Follow(copy.Ledgers);
+        download.HelperGaps.Take(copy.Ledgers.AddGapsOf);
         _refresh.Downloaded(began, endpoint.Now);
         Log.CopiedModel(copy.Description, worker.Name);
         _wasFollowing = follows;
@@ -388,7 +389,7 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
     {
         ModelOffer held = Held;
         RunDescription? reported = _reports.Checkpoint;
-        if (!HasUnsaved)
+        if (!HasUnsaved || held == NoModel)
             return true;
         try
         {

@@ -13,8 +13,8 @@ internal static class SocketConnector
     /// <summary>The timeout for each address of a host name except the last.</summary>
     private static readonly TimeSpan PerAddressTimeout = TimeSpan.FromMilliseconds(500);
 
-    /// <summary>The time for which only the proxy is tried, as RFC 8305 recommends for a second address.</summary>
-    private static readonly TimeSpan HeadStartOfProxy = TimeSpan.FromMilliseconds(250);
+    /// <summary>The time for which only the proxy is tried. A firewall may accept a direct connection that leads nowhere.</summary>
+    private static readonly TimeSpan HeadStartOfProxy = TimeSpan.FromSeconds(1);
 
     /// <summary>
     /// Connects through a proxy if there is one. If that refuses or stays silent, the connection is direct, because clusters often set a

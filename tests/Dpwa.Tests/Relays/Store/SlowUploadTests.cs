@@ -32,6 +32,20 @@ public sealed class SlowUploadTests
         Assert.Empty(fleet.Logs.Of(nameof(LogMessages.LinkIsSlow)));
     }
 
+    [Fact]
+    public void Workers_that_have_missed_the_first_steps_send_parts_of_the_first_copy_too()
+    {
+        using RelayedFleet fleet = SlowFleet(workers: 3);
+        PollingWorker first = fleet.Start(0);
+        fleet.RunUntil(() => first.StepsTaken == 28);
+        fleet.Start(1);
+        fleet.Start(2);
+
+        fleet.RunUntil(() => fleet.Saved.Run > 0);
+
+        Assert.InRange(fleet.Cluster.Now, Upload / 3, 0.8 * Upload);
+    }
+
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
@@ -143,7 +157,7 @@ public sealed class SlowUploadTests
         float mean = only.Weights.Average();
 
         Array.Fill(only.Weights, -7);
-        only.Dpwa.Worker.UndoChanges();
+        Assert.True(only.Dpwa.Worker.TryUndoChanges());
         only.Exit = (Breaks: true, IsPreempted: true);
         fleet.RunUntil(() => fleet.Saved.IsMerged);
 
