@@ -17,6 +17,7 @@ internal sealed class LateJoin(
     Handover handover, CompatibilityCheck compatibility, JoinCopier copier)
 {
     private readonly List<JoinSource> _sources = [];
+    private readonly HashSet<ulong> _askedAgain = [];
     private readonly TimeSpan _beganAt = context.Now;
 
     /// <summary>The time at which the saver has last responded, or else at which the join began.</summary>
@@ -71,6 +72,11 @@ internal sealed class LateJoin(
                     break;
                 case JoinStep.Refuse(string reason):
                     return new BootstrapResult { Refusal = reason };
+                case JoinStep.KeepOwn when FindNewTrainer() is { } trainer:
+                    _sources.RemoveAll(source => source.Kind == SourceKind.Peer && source.Id == trainer.Id);
+                    _sources.Add(await AskAsync(trainer, isPeerAhead).ConfigureAwait(false));
+                    copier.RestartTimeout();
+                    break;
                 default:
                     var result = new BootstrapResult { Reason = WhyNoCopy(), Missed = [.. copier.Seen] };
                     return End(result, isFurthest: !isPeerAhead);
@@ -113,9 +119,18 @@ internal sealed class LateJoin(
         PlannedSteps = PlannedSteps,
         Elapsed = context.Now - _beganAt,
         SilenceOfSaver = context.Now - _heardSaverAt,
-        OnlyRelayHasModel = heartbeats.Id.Number <= 1 && heartbeats.View.Trainers <= 1 && RelayHasModel(),
+        OnlyRelayHasModel = heartbeats.Id.Number <= 1 && !heartbeats.View.Alive.Any(peer => peer.HasStepped) && RelayHasModel(),
         RelayTimeout = context.Options.OutageTimeout + context.Deadline,
     };
+
+    /// <summary>If the relay cannot give its model now, returns a peer that may have got it since the probe; otherwise, null.</summary>
+    private JoinSource? FindNewTrainer()
+    {
+        if (!_sources.Exists(source => source is { Kind: SourceKind.Relay, Failure.IsTransient: true }) || !RelayHasModel())
+            return null;
+        WorkerEntry? trainer = heartbeats.View.Alive.FirstOrDefault(peer => peer.HasStepped && _askedAgain.Add(peer.Id));
+        return trainer is null ? null : new JoinSource(SourceKind.Peer, trainer.Id);
+    }
 
     /// <summary>Moves a source behind the others, so that those which fail take turns.</summary>
     private void Replace(JoinSource before, JoinSource after)

@@ -113,7 +113,10 @@ internal static class RunChecker
             .Where(worker => run.Scenario.HasPlan || worker.Logs.Of(nameof(LogMessages.PeerIsInOtherRun)) is [])];
         if (!run.WasCutOff && holders.Any(worker => !worker.Weights.SequenceEqual(holders[^1].Weights)))
             yield return "connected workers have ended with different models";
-        if (!run.WasCutOff && run.Workers.Any(worker => worker.Logs.Of(nameof(LogMessages.FinalModelNotDelivered)).Length > 0))
+
+        // A spot machine may hear of the mean of one that has been taken away since.
+        IEnumerable<SimulatedWorker> staying = run.Workers.Where(worker => !worker.IsPreempted || !run.Scenario.DrawsTransferSteps);
+        if (!run.WasCutOff && staying.Any(worker => worker.Logs.Of(nameof(LogMessages.FinalModelNotDelivered)).Length > 0))
             yield return "a connected worker has waited in vain for the final model";
         if (run.Scenario.BreaksConnections || run.Scenario.HasFaults)
             yield break;

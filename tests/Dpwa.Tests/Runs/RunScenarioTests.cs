@@ -27,6 +27,13 @@ public class RunScenarioTests
     public void Steps_that_a_copy_drops_after_an_outage_are_repeated(int seed) =>
         Assert.Null(SeedResult.Of("offline, about worth a copy", seed).Failure);
 
+    [Theory]
+    [Slow]
+    [InlineData(118)]       // A joiner waits while the relay replaces its copy for minutes.
+    [InlineData(1024)]      // Packets arrive for a block of which a joiner has only a part.
+    [InlineData(1204)]      // Two joiners find the relay busy, and each other.
+    public void Seeds_that_have_failed_on_spot_machines_pass(int seed) => Assert.Null(SeedResult.Of("spot machines", seed).Failure);
+
     /// <summary>In lockstep, the same worker answers each offer, with the ledger of its last exchange.</summary>
     [Fact]
     public void Workers_that_rarely_exchange_agree_on_one_plan() =>

@@ -46,8 +46,8 @@ internal sealed class MethodRunner
     /// <summary>Counts the changes of the anchor's identity, so that the rest of a packet does not reach another model.</summary>
     private volatile int _generation;
 
-    /// <summary>For each block, the bytes that have arrived while the anchor is downloaded.</summary>
-    private int[] _arrived = [];
+    /// <summary>The progress of the anchor's download; null if it was not downloaded.</summary>
+    private ArrivingBlocks? _arriving;
 
     /// <summary>The first of this worker's own updates that was discarded since the last ledger was sent, for the log.</summary>
     private DiscardedUpdate? _discarded;
@@ -159,10 +159,8 @@ internal sealed class MethodRunner
             Replace(anchor.Lease(), isWhole: false);
         }
 
-        // The comparer never reports a match, so the search finds the first block that ends after the start of the range.
-        int first = ~Array.BinarySearch(Blocks, default, Comparer<Piece>.Create((block, _) => block.End > range.Start ? 1 : -1));
-        for (int block = first; block < Blocks.Length && Blocks[block].Offset < range.End; block++)
-            _arrived[block] += Blocks[block].Within(range).Length;
+        foreach ((int block, ulong origin, byte[] message) in _arriving!.Add(range))
+            TryReceive(_context.NameOf(origin), Select(block, origin), message);
     }
 
     /// <summary>Records that all of a peer's anchor has arrived, so that the live model is reset to it.</summary>
@@ -357,8 +355,14 @@ internal sealed class MethodRunner
             {
                 if (_anchor is null || generation != _generation)
                     return reception with { IsApplied = false };
-                if (!_hasWholeAnchor && _arrived[index] < Blocks[index].Length)
+                if (!_hasWholeAnchor && !_arriving!.IsComplete(index))
+                {
+                    // Only absolute values can be applied again to the parts that already have them.
+                    if (_sharesAnchor && Blocks[index].Tensor.Role == TensorRole.Parameter)
+                        _arriving.Hold(index, origin, message);
                     continue;
+                }
+
                 WeightBlock block = Select(index, origin);
                 if (block.Tensor.Role == TensorRole.MovingAverage || !TryReceive(peer, block, message))
                     reception = reception with { IsApplied = false, IsMalformed = true };
@@ -402,7 +406,7 @@ internal sealed class MethodRunner
         _anchor = anchor;
         _hasWholeAnchor = isWhole;
         _hasFoundNotFinite = false;
-        _arrived = isWhole ? [] : new int[Blocks.Length];
+        _arriving = isWhole ? null : new ArrivingBlocks(Blocks);
         _generation++;
     }
 
