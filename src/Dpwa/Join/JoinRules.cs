@@ -20,7 +20,7 @@ internal readonly record struct JoiningWorker(ModelInfo Model, Situation Situati
     /// <summary>The time for which the saver of its last run has not responded.</summary>
     public TimeSpan SilenceOfSaver { get; init; }
 
-    /// <summary>Whether the relay is known to have a model, and no peer has taken a step. Starting without it would lose the run.</summary>
+    /// <summary>Whether the relay is known to have a model, and no peer is. Starting without it would lose the run.</summary>
     public bool OnlyRelayHasModel { get; init; }
 
     /// <summary>How long it then waits for the relay without any progress.</summary>

@@ -119,9 +119,14 @@ internal sealed class LateJoin(
         PlannedSteps = PlannedSteps,
         Elapsed = context.Now - _beganAt,
         SilenceOfSaver = context.Now - _heardSaverAt,
-        OnlyRelayHasModel = heartbeats.Id.Number <= 1 && !heartbeats.View.Alive.Any(peer => peer.HasStepped) && RelayHasModel(),
+        OnlyRelayHasModel = heartbeats.Id.Number <= 1 && !CountsOnPeer && RelayHasModel(),
         RelayTimeout = context.Options.OutageTimeout + context.Deadline,
     };
+
+    /// <summary>Whether a peer has the model. While the relay is only busy, one that has not responded is not worth the risk.</summary>
+    private bool CountsOnPeer => _sources.Exists(source => source is { Kind: SourceKind.Relay, Failure.Kind: FailureKind.Busy })
+        ? _sources.Exists(source => source is { Kind: SourceKind.Peer, Model.ContainedSteps: > 0 })
+        : heartbeats.View.Alive.Any(peer => peer.HasStepped);
 
     /// <summary>If the relay cannot give its model now, returns a peer that may have got it since the probe; otherwise, null.</summary>
     private JoinSource? FindNewTrainer()
