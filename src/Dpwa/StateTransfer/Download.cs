@@ -113,6 +113,7 @@ internal sealed class Download(
             int first = _hashes.Count;
             long start = _layout.Pieces[first].Offset;
             var range = new ByteRange(start, Math.Min(_layout.PayloadLength, start + PieceHashes.MaxRange));
+            wanted.Requested?.Invoke(range, memory, true);
             await Retries.RunAsync(() => _mainSource.FetchHashesAsync(range, _hashes)).ConfigureAwait(false);
             if (Retries.HasFailed)
                 return;
@@ -125,6 +126,8 @@ internal sealed class Download(
                 else
                     _missing.Add(piece.Padded);
             }
+
+            wanted.Requested?.Invoke(range, memory, false);
         }
     }
 
@@ -235,6 +238,7 @@ internal sealed class Download(
         if (_missing.Take(fixedFragment ?? source.FragmentBytes) is not { } range)
             return default;
         bool hasArrived = false;
+        wanted.Requested?.Invoke(range, memory, true);
         try
         {
             Failure failure = await source.FetchAsync(range, memory).ConfigureAwait(false);
@@ -253,6 +257,7 @@ internal sealed class Download(
         }
         finally
         {
+            wanted.Requested?.Invoke(range, memory, false);
             if (!hasArrived)
                 _missing.Add(range);
         }

@@ -25,6 +25,9 @@ internal sealed record DownloadRequest(string Reason, FetchPurpose Purpose)
     /// <summary>Called with the ledger of the peer's first response, before any range has <see cref="Arrived"/>.</summary>
     public Action<ModelInfo, Ledger>? Began { get; init; }
 
+    /// <summary>Called on any thread with true before a range or its hashes are requested, and with false after the result.</summary>
+    public Action<ByteRange, Snapshot, bool>? Requested { get; init; }
+
     /// <summary>Called on any thread with each range that is complete, the memory, and the description of the model.</summary>
     public Action<ByteRange, Snapshot, ModelInfo>? Arrived { get; init; }
 

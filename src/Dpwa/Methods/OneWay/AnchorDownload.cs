@@ -199,6 +199,7 @@ internal sealed class AnchorDownload(
             {
                 IsWanted = () => IsCurrent(request),
                 Arrived = (range, memory, source) => Arrived(request, range, memory, source),
+                Requested = (range, memory, isRequested) => SetRequested(request, range, memory, isRequested),
                 Began = (source, ledger) => Began(request, source, ledger),
                 AcceptsHelper = isShared ? AcceptsHelper : null,
                 NeedsOnlyStartOf = TryCopyOnlyStartOf,
@@ -252,6 +253,16 @@ internal sealed class AnchorDownload(
             _source = source;
             _ledger.CopyFrom(ledger);
             _ledger.Unsent.Clear();
+        }
+    }
+
+    private void SetRequested(DownloadRequest request, ByteRange range, Snapshot memory, bool isRequested)
+    {
+        lock (_lock)
+        {
+            // Before the first response, no packet counts as received.
+            if (IsCurrent(request) && _source is not null)
+                runner.SetRequested(memory, range, isRequested);
         }
     }
 

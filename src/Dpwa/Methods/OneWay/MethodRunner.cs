@@ -163,6 +163,14 @@ internal sealed class MethodRunner
             TryReceive(_context.NameOf(origin), Select(block, origin), message);
     }
 
+    /// <inheritdoc cref="ArrivingBlocks.SetRequested"/>
+    public void SetRequested(Snapshot anchor, ByteRange range, bool isRequested)
+    {
+        Arrived(anchor, range: default);
+        using LockStripes.Scope all = LockStripes.EnterAll();
+        _arriving!.SetRequested(range, isRequested);
+    }
+
     /// <summary>Records that all of a peer's anchor has arrived, so that the live model is reset to it.</summary>
     public void Adopt()
     {
