@@ -32,6 +32,10 @@ public class RunScenarioTests
     [InlineData(118)]       // A joiner waits while the relay replaces its copy for minutes.
     [InlineData(1024)]      // Packets arrive for a block of which a joiner has only a part.
     [InlineData(1204)]      // Two joiners find the relay busy, and each other.
+    [InlineData(2009)]      // The relay is busy with the model of a worker that is leaving.
+    [InlineData(2035)]      // Packets arrive while a fragment is under way for seconds.
+    [InlineData(2298)]      // Small packets make a long link look slow.
+    [InlineData(2789)]      // The residual of a worker that leaves exceeds the budget of one block.
     public void Seeds_that_have_failed_on_spot_machines_pass(int seed) => Assert.Null(SeedResult.Of("spot machines", seed).Failure);
 
     /// <summary>In lockstep, the same worker answers each offer, with the ledger of its last exchange.</summary>

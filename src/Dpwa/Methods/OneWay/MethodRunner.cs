@@ -118,6 +118,9 @@ internal sealed class MethodRunner
     /// <inheritdoc cref="VisitSchedule.StepsPerVisit"/>
     public double StepsPerVisit => _schedule.StepsPerVisit;
 
+    /// <inheritdoc cref="Publisher.FillsLinks"/>
+    public bool FillsLinks => _publisher.FillsLinks;
+
     /// <inheritdoc cref="Publisher.Rate"/>
     public double SendRate => _publisher.Rate;
 
@@ -227,7 +230,7 @@ internal sealed class MethodRunner
     {
         if (round.Count == 0)
             return;
-        double budget = _publisher.Budget;
+        double budget = _publisher.BeginRound();
         _schedule.Begin(round, budget);
 
         // The budget also falls in an outage, which says nothing about the link's speed.
@@ -326,7 +329,8 @@ internal sealed class MethodRunner
     /// <param name="steps">The number of steps whose visits this one replaces.</param>
     public bool PublishResidual(double budget, int steps)
     {
-        long before = _publisher.BytesSent;
+        // Each block has its own budget. A residual that is confined to a few, as in an embedding, exceeds those before the total.
+        long allBytes = 0, limitedBytes = 0;
         for (int index = 0; index < Blocks.Length; index++)
         {
             using (LockStripes.Enter(index))
@@ -338,12 +342,16 @@ internal sealed class MethodRunner
                 WeightBlock block = Select(index, ChangeFilter.Self);
                 block.Steps = steps;
                 block.Budget = budget * block.Length / _elements;
+                long before = _publisher.MessageBytes;
                 CallVisit(block, block.RestoreResidual());
+                long bytes = _publisher.MessageBytes - before;
+                allBytes += bytes;
+                limitedBytes += bytes > block.Budget / 2 ? bytes : 0;
             }
         }
 
         SendLedger();
-        return _publisher.BytesSent - before < budget / 2;
+        return limitedBytes <= allBytes / 2;
     }
 
     /// <summary>Passes the messages of a valid packet to the method.</summary>

@@ -56,7 +56,9 @@ internal sealed class OneWayHost(
         get
         {
             double onFastLink = Math.Max(MinUnsentExchanges, runner.StepsPerVisit) * context.Options.ExchangeEvery;
-            return (int)Math.Max(onFastLink, copies.UsualStepsPerCopy / 6);
+
+            // A link that is not full holds nothing back, and its small packets make it look far slower than it is.
+            return (int)Math.Max(onFastLink, runner.FillsLinks ? copies.UsualStepsPerCopy / 6 : 0);
         }
     }
 

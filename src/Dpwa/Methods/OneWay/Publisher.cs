@@ -41,6 +41,8 @@ internal sealed class Publisher(
     private int _overhead = Frame.HeaderSize;
     private long _stepOfLastRound;
     private long _bytesInRound;
+    private double? _budgetOfRound;
+    private int _fullRoundsAhead;
     private INeighbors? _sentTo;
 
     /// <summary>The peers of the current run; null between runs.</summary>
@@ -61,8 +63,11 @@ internal sealed class Publisher(
     /// <summary>The recent bytes per second for each peer.</summary>
     public double Rate { get; private set; }
 
-    /// <summary>The size of all packets so far.</summary>
-    public long BytesSent { get; private set; }
+    /// <summary>The size of all messages so far, including those whose packet has not been sent.</summary>
+    public long MessageBytes { get; private set; }
+
+    /// <summary>Whether most rounds have used more than half of their budget, so that the links limit what is published.</summary>
+    public bool FillsLinks => _fullRoundsAhead > 0;
 
     /// <summary>Called with each message, for tests.</summary>
     public Action<ReadOnlySpan<byte>>? Appended { get; set; }
@@ -90,6 +95,15 @@ internal sealed class Publisher(
 
     /// <summary>The time since the last round of visits, without pauses of the training.</summary>
     private TimeSpan Interval => policies.StepTime * StepsInRound;
+
+    /// <summary>Begins a round of visits, and returns its <see cref="Budget"/>.</summary>
+    public double BeginRound()
+    {
+        double budget = Budget;
+        lock (_lock)
+            _budgetOfRound = HasReceivers ? budget : null;
+        return budget;
+    }
 
     public void ToAll(int block, ReadOnlySpan<byte> message)
     {
@@ -148,6 +162,9 @@ internal sealed class Publisher(
                 copies.Sent(_bytesInRound / seconds);
             }
 
+            if (_budgetOfRound is { } budget)
+                _fullRoundsAhead += _bytesInRound > budget / 2 ? 1 : -1;
+            _budgetOfRound = null;
             _stepOfLastRound = ledgers.Step;
             _bytesInRound = 0;
         }
@@ -173,6 +190,7 @@ internal sealed class Publisher(
         if (packet.Length == 0)
             Begin(packet, HasReceivers);
         Appended?.Invoke(message);
+        MessageBytes += message.Length;
         packet.Length += PacketFormat.WriteMessage(packet.Reserve(PacketFormat.MessageOverhead + message.Length), block, message);
         if (packet.Length >= FullPacketBytes)
             Send(packet);
@@ -236,7 +254,6 @@ internal sealed class Publisher(
         else
             Neighbors?.Send(packet.Peer, packet.Bytes);
         _bytesInRound += packet.Length;
-        BytesSent += packet.Length;
         packet.Length = 0;
     }
 
