@@ -11,6 +11,7 @@ import os
 import re
 import shlex
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -186,6 +187,7 @@ class Screens(Workspace):
     def assert_screen(self, name, terminal, exit_code=0):
         until(terminal.has_ended)
         screen = terminal.text(joins_wrapped_rows=True).replace(str(self.folder), "/home/me")
+        screen = re.sub(rf"(?<= ){re.escape(socket.gethostname())}(?=[:.])", "pc", screen)
         assert terminal.exit_code() == exit_code, screen
 
         snapshot = SCREENS / f"{name}.txt"
