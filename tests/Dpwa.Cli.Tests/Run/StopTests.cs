@@ -2,6 +2,8 @@ using System.Runtime.InteropServices;
 using Dpwa.Cli.Run;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Hosting;
+using Dpwa.Storage;
 using Dpwa.Tests.Shared;
 using Microsoft.Extensions.Time.Testing;
 
@@ -155,6 +157,31 @@ public sealed class StopTests : IAsyncDisposable
 
         Assert.Equal(outcome, Assert.Single(await running).Outcome.ToString());
         Assert.Contains("110 s left", events.All.OfType<Notice>().First(notice => notice.Name == "stillStopping").Text);
+    }
+
+    [Theory]
+    [InlineData(true, 200, "Stopped")]
+    [InlineData(true, 100, "Killed")]
+    [InlineData(false, 200, "Killed")]
+    public async Task An_upload_outlasts_the_default_grace_period_while_it_makes_progress(bool isDefault, int lastProgress, string outcome)
+    {
+        TestLimits.NeedsLinux();
+        var events = new Lines<LaunchEvent>();
+        var time = new FakeTimeProvider();
+        var reports = new StateStore(_folder["reports"]);
+        using WorkerGroup group = new([Worker(SavesUntilGo)], events.Add) { Time = time, Reports = reports, WaitsForUpload = isDefault };
+        Task<IReadOnlyList<WorkerResult>> running = group.RunAsync();
+        await events.FirstAsync(what => what is WorkerOutput);
+
+        group.Stop();
+        for (int second = 0; second < 200; second++)
+        {
+            reports.WriteUpload(Math.Min(second, lastProgress) / 200.0);
+            time.Advance(TimeSpan.FromSeconds(1));
+        }
+
+        if (outcome == "Stopped") _folder.Write("go", "");
+        Assert.Equal(outcome, Assert.Single(await running).Outcome.ToString());
     }
 
     [Fact]
