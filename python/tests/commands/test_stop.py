@@ -135,12 +135,14 @@ def test_pull_runs_the_program_with_the_final_model_and_without_a_step(run, fram
     assert run.pull_with("same", *quick) == 0, log_of("same")
     assert run.pull_with("other-data", *quick, "--samples", 40, "--steps", 20) == 0
     assert run.pull_with("other-base", *quick, "--base", 1) == 1
+    assert run.pull_with("other-scale", *quick, "--alpha", 32) == 1
 
     for machine in ("same", "other-data"):
         pulled, saved = (torch.load(f"{name}/result.pt") for name in (machine, "first"))
         torch.testing.assert_close(pulled, saved, rtol=0, atol=0)
     assert "its frozen weights" in log_of("other-base")
-    assert not Path("other-base/result.pt").exists()
+    assert "lora_alpha (32 instead of 16)" in log_of("other-scale")
+    assert not list(Path().glob("other-[bs]*/result.pt"))
     assert {path: path.read_bytes() for path in kept} == kept
 
 

@@ -123,13 +123,13 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
             + $"If only another machine has the checkpoint, start that one first{anew}{WithoutLauncher}";
     }
 
-    /// <summary>Returns why a run's final model does not belong on this program's frozen weights; null if it does.</summary>
+    /// <summary>Returns why a run's final model does not belong in this program's model; null if it does.</summary>
     public string? RefusalByOtherBase(Fingerprint[] run)
     {
-        string difference = DifferencesFrom([.. run.Where(one => one.Kind == FingerprintKind.FrozenWeights)]).Describe();
+        string difference = DifferencesFrom([.. run.Where(one => one.DefinesModel)]).Describe();
         if (difference is "" || !context.Options.Policies.ExperimentCheck)
             return null;
-        return $"it differs from that run in {difference}. Use the base model with which the run has trained";
+        return $"it differs from that run in {difference}. Use the base model and the adapter settings with which the run has trained";
     }
 
     /// <summary>Returns why this worker must not begin a run again whose model it has not got; null if it may.</summary>

@@ -39,6 +39,9 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
 
     public (FingerprintKind, string) Key => (Kind, Name);
 
+    /// <summary>Whether trained weights mean something else if it differs: the base model does, and the scale of a LoRA.</summary>
+    public bool DefinesModel => Kind == FingerprintKind.FrozenWeights || Name.StartsWith("lora_alpha", StringComparison.Ordinal);
+
     /// <summary>Whether it can tell experiments apart. Weights with few distinct values are constant or coarsely quantized.</summary>
     public bool IsComparable => Name.Length <= MaxNameLength && Values.Length <= MaxCount && Values.All(float.IsFinite)
         && (Kind != FingerprintKind.FrozenWeights || Values.Distinct().Count() > MaxCount / 2);

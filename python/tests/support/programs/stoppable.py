@@ -29,6 +29,7 @@ class Net(torch.nn.Module):
         self.base = torch.nn.Linear(8, WIDTH).requires_grad_(False)
         self.base.weight += options.base
         self.layer = torch.nn.Linear(WIDTH, WIDTH)
+        self.layer.lora_alpha = {"default": options.alpha}
 
     def forward(self, number, labels=None):
         time.sleep(options.step_time)
@@ -120,6 +121,7 @@ if __name__ == "__main__":
     parser.add_argument("--step-time", type=float, default=STEP_TIME)
     parser.add_argument("--loaders", type=int, default=0)
     parser.add_argument("--base", type=float, default=0, help="changes the frozen weights")
+    parser.add_argument("--alpha", type=int, default=16)
     parser.add_argument("--pause", action="store_true")
     options = parser.parse_args()
     assert "DPWA_NAME" in os.environ

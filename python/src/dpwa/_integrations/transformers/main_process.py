@@ -254,7 +254,9 @@ class TrainerMainProcess(MainProcessRole[CheckpointState]):
         return CheckpointState(*received.fields(value, *decoders))
 
     def import_state(self, state: CheckpointState) -> None:
-        if state.folder_name != self._folder.name and self._has_role:
+        # 'dpwa pull' is meant to write somewhere else.
+        is_training = "DPWA_PULLED" not in os.environ
+        if state.folder_name != self._folder.name and self._has_role and is_training:
             LOGGER.warning(
                 "The checkpoints up to step %d are in a folder named %s, but this worker's "
                 "output_dir is %s. To keep them in one place, give all workers the same name, "
