@@ -107,7 +107,10 @@ internal static class LastLines
             // Programs may save with functions of which Dpwa learns nothing.
             string copy = run.RescueFile is null ? "" : $"; a copy is in {run.RescueFile}";
             string program = isSaverElsewhere ? "its own program" : "your program";
-            yield return Information($"{Saver(run)} passed {run.ModelName} to {program}{copy}");
+
+            // A program that a signal has ended gets no model.
+            string what = run.IsFinal ? $"passed {run.ModelName} to {program}" : $"had {run.ModelName} at the end";
+            yield return Information($"{Saver(run)} {what}{copy}");
         }
     }
 
