@@ -159,7 +159,7 @@ public sealed class RunKindTests : IDisposable
               Training loss: 1 in the last steps
               Time: 3.0 s, of which the start-up took 0.0 s, and the final merge took 0.0 s
               2.0 × the samples per second of the fastest worker
-              w1 passed the unfinished model to your program
+              w1 had the unfinished model at the end
             """.ReplaceLineEndings("\n"),
             $"{training[0].Merged!.Summary}");
         Assert.Equal(
