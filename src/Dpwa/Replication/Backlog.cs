@@ -6,6 +6,7 @@ namespace Dpwa.Replication;
 /// <remarks>
 /// The first packet after an outage carries only a small part of them, and the worker may then copy a peer's model, which drops the
 /// rest. So they count only after the worker has published for a while. Until then, they are gaps, which the run would repeat.
+/// They stay gaps if some peers may have missed the packets that carried them.
 /// </remarks>
 internal sealed class Backlog
 {
@@ -14,10 +15,18 @@ internal sealed class Backlog
 
     private bool _isHolding;
     private long _sentAtStep;
+    private int _fewestWorkers;
 
     public RangeSet Samples { get; } = new();
 
     public uint Steps { get; private set; }
+
+    /// <summary>Returns true if the steps may not have reached all who get the next packet: some are new, or it has no updates.</summary>
+    public bool MayBeMissed(bool hasUpdates, int workers)
+    {
+        _fewestWorkers = Math.Min(_fewestWorkers, workers);
+        return Steps > 0 && (!hasUpdates || workers > _fewestWorkers);
+    }
 
     /// <summary>Notes a packet without updates.</summary>
     public void Hold() => _isHolding = true;
@@ -26,13 +35,15 @@ internal sealed class Backlog
     /// <param name="step">The worker's step.</param>
     /// <param name="unsent">The samples for which no packet has stood yet.</param>
     /// <param name="unsentSteps">Their steps.</param>
-    public void Publish(long step, RangeSet unsent, uint unsentSteps)
+    /// <param name="workers">The workers that are connected, including this one.</param>
+    public void Publish(long step, RangeSet unsent, uint unsentSteps, int workers)
     {
         if (_isHolding && unsentSteps > StepsToSend && !unsent.IsEmpty)
         {
             Samples.CopyFrom(unsent);
             Steps = unsentSteps;
             _sentAtStep = step + StepsToSend;
+            _fewestWorkers = workers;
         }
         else if (step >= _sentAtStep)
         {

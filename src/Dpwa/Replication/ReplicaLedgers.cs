@@ -250,10 +250,13 @@ internal sealed class ReplicaLedgers(int counter)
     /// <summary>Fills in the ledger of the next packet. Returns the steps for which that stands.</summary>
     /// <param name="ledger">Receives the ledger.</param>
     /// <param name="hasUpdates">false if this worker holds its updates back, so that a later packet stands for them.</param>
-    public (int Counter, uint Count) FillPacketLedger(Ledger ledger, bool hasUpdates)
+    /// <param name="workers">The workers that are connected, including this one.</param>
+    public (int Counter, uint Count) FillPacketLedger(Ledger ledger, bool hasUpdates, int workers)
     {
         lock (_lock)
         {
+            if (_backlog.MayBeMissed(hasUpdates, workers))
+                ForgetBacklog();
             ledger.CopyFrom(_shared);
             if (IsSparse)
             {
@@ -264,7 +267,7 @@ internal sealed class ReplicaLedgers(int counter)
             if (!hasUpdates)
                 _backlog.Hold();
             else if (IsSparse)
-                _backlog.Publish(_step, _shared.Unsent, _newSteps);
+                _backlog.Publish(_step, _shared.Unsent, _newSteps, workers);
 
             // A peer must not copy this model for the steps that are about to follow.
             uint heldSteps = hasUpdates ? _backlog.Steps : _newSteps;
@@ -508,5 +511,14 @@ internal sealed class ReplicaLedgers(int counter)
         if (isReplaced)
             Peers.Clear();
         Grace = 0;
+    }
+
+    /// <summary>Lets no packet stand for the backlog, so that the peers repeat its steps. The caller holds the lock.</summary>
+    private void ForgetBacklog()
+    {
+        _live.Unsent.ExceptWith(_backlog.Samples);
+        _shared.Unsent.ExceptWith(_backlog.Samples);
+        _newSteps -= Math.Min(_newSteps, _backlog.Steps);
+        _backlog.Clear();
     }
 }

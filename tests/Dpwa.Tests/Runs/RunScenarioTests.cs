@@ -28,6 +28,12 @@ public class RunScenarioTests
         Assert.Null(SeedResult.Of("offline, about worth a copy", seed).Failure);
 
     [Theory]
+    [InlineData("keeping relay", 9)]                // The relay is back before the peers.
+    [InlineData("keeping relay", 10)]               // A stream breaks again while it carries them.
+    public void Steps_that_were_held_back_count_only_where_they_have_arrived(string scenario, int seed) =>
+        Assert.Null(SeedResult.Of(scenario, seed).Failure);
+
+    [Theory]
     [Slow]
     [InlineData(118)]       // A joiner waits while the relay replaces its copy for minutes.
     [InlineData(1024)]      // Packets arrive for a block of which a joiner has only a part.

@@ -97,6 +97,9 @@ internal sealed class MethodRunner
     /// <inheritdoc cref="Publisher.IsConnecting"/>
     public bool IsConnecting { get => _publisher.IsConnecting; set => _publisher.IsConnecting = value; }
 
+    /// <inheritdoc cref="Publisher.HadPeers"/>
+    public bool HadPeers { get => _publisher.HadPeers; set => _publisher.HadPeers = value; }
+
     /// <inheritdoc cref="Publisher.HasListeners"/>
     public bool HasListeners => _publisher.HasListeners;
 

@@ -33,6 +33,7 @@ internal sealed class OneWayEnd(
             return LastModel.NotFinite;
 
         runner.IsConnecting = false;
+        runner.HadPeers = false;
         replica.Ledgers.ReleaseBacklog();
         runner.SendLedger();
         replacement.HasUnsent = false;

@@ -84,6 +84,9 @@ internal sealed class PeerPresence(
             runner.IsConnecting = AwaitsPeers(neighbors);
 
         _stepsAlone = Math.Clamp(_stepsAlone + (runner.Workers > 1 ? -1 : 1), 0, StepsToMix);
+
+        // The wait for peers ends a step before the anchor would follow the weights, which the relay would miss.
+        runner.HadPeers = runner.Workers > 1 || (runner.HadPeers && runner.OutageSteps > 1);
         if (runner.HasListeners)
             ExpectPeers();
         else

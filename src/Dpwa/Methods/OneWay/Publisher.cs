@@ -52,7 +52,10 @@ internal sealed class Publisher(
     public int Workers => 1 + (Neighbors?.Sources ?? 0);
 
     /// <summary>Whether anyone would get this worker's updates: a peer, or a relay that keeps its copy up to date with them.</summary>
-    public bool HasListeners => Workers > 1 || (ledgers.IsSparse && Neighbors is { FeedsRelay: true });
+    public bool HasListeners => Workers > 1 || (ledgers.IsSparse && !HadPeers && Neighbors is { FeedsRelay: true });
+
+    /// <summary>Whether peers were there until lately. After an outage, they return later than the relay, and need the updates.</summary>
+    public bool HadPeers { get; set; }
 
     /// <summary>Whether a packet stands for this worker's latest steps. Otherwise, it holds their updates back.</summary>
     public bool HasReceivers => HasListeners && !IsConnecting;
@@ -236,7 +239,7 @@ internal sealed class Publisher(
     private void Begin(Packet packet, bool hasUpdates)
     {
         ModelInfo status = policies.Annotate(ledgers.Info, ledgers.Step);
-        status = status with { NewSteps = ledgers.FillPacketLedger(_ledger, hasUpdates) };
+        status = status with { NewSteps = ledgers.FillPacketLedger(_ledger, hasUpdates, Workers) };
         var writer = new WireWriter(packet.Reserve(PacketFormat.MaxStatusBytes(_ledger)));
         PacketFormat.WriteStatus(ref writer, status with { Loss = live.Loss, IsFirstPacket = _sentTo != Neighbors }, _ledger);
         if (hasUpdates)
