@@ -146,6 +146,19 @@ def test_pull_runs_the_program_with_the_final_model_and_without_a_step(run, fram
     assert {path: path.read_bytes() for path in kept} == kept
 
 
+@pytest.mark.slow
+def test_pull_replaces_old_files_with_what_the_run_has_saved_after_changing_its_weights(run):
+    program = ["trainer", "--step-time", 0, "--steps", 20, "--halve"]
+    assert run.join("first", *program).wait(TIMEOUT) == 0, log_of("first")
+    pulled = Path("pc/final/model.safetensors")
+    pulled.parent.mkdir(parents=True)
+    pulled.write_text("of an earlier experiment")
+
+    assert run.pull_with("pc", *program) == 0, log_of("pc")
+
+    assert pulled.read_bytes() == Path("first/final/model.safetensors").read_bytes()
+
+
 def test_pull_does_not_run_the_program_of_an_unfinished_run(run):
     run.join("first", "accelerate", "--pause", "--steps", 20)
     run.machines.await_line("relay", "Saved the model")

@@ -81,7 +81,7 @@ internal sealed class PostMergeDuties
 
     private Saving? Saving => Result.Saving;
 
-    private bool NeedsLiveModel => Saving is { IsOver: false } && (Offer.IsForRelay || IsRescueDue);
+    private bool NeedsLiveModel => Saving is { IsOver: false } && (Offer.IsForRelay || IsRescueDue || _start.Pulled is not null);
 
     /// <summary>Whether the program might never save the final model. It may fail, or save in a way that Dpwa does not see.</summary>
     private bool IsRescueDue =>
@@ -242,7 +242,7 @@ internal sealed class PostMergeDuties
     private bool HasMetNobody()
     {
         // A relay that keeps the run admits nobody once the model is saved, so that cannot have happened.
-        if (Offer.SavedByRelay is not null)
+        if (Offer.SavedByRelay is not null || _start.Pulled is not null)
             return false;
         bool expectsPeers = _context.Peers.Count > 0 || _start.Shard.WorldSize > 1;
         return expectsPeers && !_heartbeats.View.Peers.Any(peer => peer.HasJoined);

@@ -28,13 +28,9 @@ internal sealed class PulledJoin(
         var run = KeptRun.Of(file);
         if (handover.Experiment.RefusalByOtherBase(run.Manifest.Run.Fingerprints) is { } refusal)
             return Refused(refusal);
-        model.Load();
-        LiveTensor[] tensors = [.. LiveTensor.Of(model)];
-        if (file.FindMismatch(tensors) is { } mismatch)
+        if (TryLoad(file) is { } mismatch)
             return Refused($"the program trains another model than that run: {mismatch}");
 
-        file.Load(tensors);
-        model.Store();
         long step = (long)run.Info.Clock;
         ledgers.Restore(new CheckpointState(run.Info.Clock, step), run.Ledger);
         handover.Apply(run.Manifest.Run with { Datasets = [] }, isLive: false);
@@ -45,6 +41,29 @@ internal sealed class PulledJoin(
             heartbeats.Publish(new StopRequest(context.Name, "its final model was pulled", Suspends: false));
         pulled.MarkLoaded();
         return new BootstrapResult(Relay.Name, run.Info.Clock, step, context.PayloadBytes, Waited: default, Reason: null);
+    }
+
+    /// <summary>Loads the model again before a save.</summary>
+    /// <remarks>
+    /// It is the one that the run's program has saved. Since this program has not trained, its own best weights or averages are
+    /// untrained, and any other change would be applied twice.
+    /// </remarks>
+    public void UndoChanges()
+    {
+        using var file = new CheckpointFile(pulled.File.Newest);
+        _ = TryLoad(file);
+    }
+
+    /// <summary>Returns the reason if the file does not fit the model, which then stays as it is.</summary>
+    private string? TryLoad(CheckpointFile file)
+    {
+        model.Load();
+        LiveTensor[] tensors = [.. LiveTensor.Of(model)];
+        if (file.FindMismatch(tensors) is { } mismatch)
+            return mismatch;
+        file.Load(tensors);
+        model.Store();
+        return null;
     }
 
     private static BootstrapResult Refused(string reason) => new() { Refusal = reason };

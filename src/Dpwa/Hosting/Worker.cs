@@ -491,6 +491,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         try
         {
             using CallGuard.Scope call = _guard.Enter();
+            Steps.Pulled?.UndoChanges();
             ended?.KeepFinalModel();
         }
         catch (InvalidOperationException)

@@ -63,7 +63,11 @@ def with_trainer(net, data):
         per_device_train_batch_size=BATCH,
         dataloader_num_workers=options.loaders,
     )
-    Trainer(net, args, train_dataset=data, callbacks=[Notes()]).train()
+    trainer = Trainer(net, args, train_dataset=data, callbacks=[Notes()])
+    trainer.train()
+    if options.halve:
+        net.layer.weight.data /= 2
+        trainer.save_model("final")
 
 
 def with_lightning(net, data):
@@ -122,6 +126,7 @@ if __name__ == "__main__":
     parser.add_argument("--loaders", type=int, default=0)
     parser.add_argument("--base", type=float, default=0, help="changes the frozen weights")
     parser.add_argument("--alpha", type=int, default=16)
+    parser.add_argument("--halve", action="store_true", help="changes the weights before a save")
     parser.add_argument("--pause", action="store_true")
     options = parser.parse_args()
     assert "DPWA_NAME" in os.environ
