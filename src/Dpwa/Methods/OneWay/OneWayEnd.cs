@@ -33,8 +33,10 @@ internal sealed class OneWayEnd(
             return LastModel.NotFinite;
 
         runner.IsConnecting = false;
-        runner.HadPeers = false;
-        replica.Ledgers.ReleaseBacklog();
+
+        // The relay gets no residual, and this worker may be taken away before its merged model has arrived there.
+        if (runner.Workers > 1)
+            replica.Ledgers.ReleaseBacklog();
         runner.SendLedger();
         replacement.HasUnsent = false;
         _finishedAt = context.Now;
