@@ -288,7 +288,7 @@ internal sealed class ReplicaLedgers(int counter)
         }
     }
 
-    /// <summary>Lets the next packet stand for all steps, because the residual is about to be merged or handed over.</summary>
+    /// <summary>Lets the next packet stand for all steps, because the residual is about to be handed over.</summary>
     public void ReleaseBacklog()
     {
         lock (_lock)

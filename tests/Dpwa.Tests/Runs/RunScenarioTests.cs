@@ -43,7 +43,8 @@ public class RunScenarioTests
     [InlineData(2298)]      // Small packets make a long link look slow.
     [InlineData(2789)]      // The residual of a worker that leaves exceeds the budget of one block.
     [InlineData(20073)]     // The last worker is taken away while it holds its updates back,
-    [InlineData(20787)]     // or just after that.
+    [InlineData(20787)]     // or just after that,
+    [InlineData(30159)]     // or while a joiner is connected.
     public void Seeds_that_have_failed_on_spot_machines_pass(int seed) => Assert.Null(SeedResult.Of("spot machines", seed).Failure);
 
     /// <summary>In lockstep, the same worker answers each offer, with the ledger of its last exchange.</summary>

@@ -33,10 +33,6 @@ internal sealed class OneWayEnd(
             return LastModel.NotFinite;
 
         runner.IsConnecting = false;
-
-        // The relay gets no residual, and this worker may be taken away before its merged model has arrived there.
-        if (runner.Workers > 1)
-            replica.Ledgers.ReleaseBacklog();
         runner.SendLedger();
         replacement.HasUnsent = false;
         _finishedAt = context.Now;
@@ -57,6 +53,7 @@ internal sealed class OneWayEnd(
             return;
         }
 
+        replica.Ledgers.ReleaseBacklog();
         bool hasFitted = runner.PublishResidual(neighbors.Budget(TimeToHandOver), PeerPresence.StepsToMix);
         TimeSpan sentAt = context.Now;
         while (neighbors.IsSending(sentAt) && context.Now < sentAt + 2 * TimeToHandOver)
