@@ -80,10 +80,11 @@ def test_each_other_module_has_a_docstring_and_lists_only_documented_names():
     assert listed == set(re.findall(r"^\| `dpwa[\w.]*\.(\w+)`", index, re.MULTILINE))
 
 
-def test_only_one_module_inspects_the_stack():
+def test_only_two_modules_inspect_the_stack():
     """An answer that depends on who asks is wrong for the next caller.
 
-    An Accelerate script has no other place from which to learn its length.
+    An Accelerate script has no other place from which to learn its length. A signal handler has no
+    caller, and reads the stack only to tell whether it has interrupted a step.
     """
     pattern = re.compile(
         r"\b(_getframe|currentframe|f_back|getouterframes|inspect\.stack|(extract|format|walk)_stack)\b"
@@ -91,4 +92,7 @@ def test_only_one_module_inspects_the_stack():
     inspecting = [
         name for name, path in MODULES.items() if pattern.search(path.read_text(encoding="utf-8"))
     ]
-    assert inspecting == ["dpwa._integrations.accelerate.variables"]
+    assert set(inspecting) == {
+        "dpwa._integrations.accelerate.variables",
+        "dpwa._training.preemption",
+    }

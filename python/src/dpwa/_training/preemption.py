@@ -6,15 +6,15 @@ import contextlib
 import signal
 import threading
 from types import FrameType
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn, Protocol
 
 import torch
 
+from .._islands.group import Island
 from .._native.signals import TerminationWatch, can_set_handlers
 from .._process import program
-
-if TYPE_CHECKING:
-    from .core import TrainingCore
+from ..result import MergeResult
+from .steps import StepBoundaries
 
 # While code of these packages runs, the weights or the engine may be in the middle of a step.
 BUSY_PACKAGES = (
@@ -30,6 +30,27 @@ BUSY_PACKAGES = (
 RETRY = 0.05
 
 
+class PreemptedTraining(Protocol):
+    """The members of ``TrainingCore`` that a signal needs."""
+
+    island: Island
+    boundaries: StepBoundaries
+    result: MergeResult | None
+
+    @property
+    def is_forked(self) -> bool: ...
+
+    @property
+    def is_main_worker(self) -> bool: ...
+
+    @property
+    def is_terminated(self) -> bool: ...
+
+    def hand_over(self, is_mid_step: bool = False) -> bool: ...
+
+    def close(self) -> None: ...
+
+
 class Preemption(TerminationWatch):
     """Handles the signals for which the script has no handler of its own.
 
@@ -41,7 +62,7 @@ class Preemption(TerminationWatch):
             mean to go on after a ``KeyboardInterrupt``, as in a notebook.
     """
 
-    def __init__(self, training: TrainingCore, handles_interrupt: bool) -> None:
+    def __init__(self, training: PreemptedTraining, handles_interrupt: bool) -> None:
         super().__init__()
         self._training = training
         self._signal: int | None = None
