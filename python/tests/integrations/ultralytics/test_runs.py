@@ -211,8 +211,6 @@ class TestOneRun:
         yolo.finish(yolo.start("user", sys.executable, "-c", LOAD, best, str(yolo.data)))
 
     def test_a_stopped_run_continues_where_it_was_and_pull_writes_its_files(self, yolo):
-        from safetensors import safe_open
-
         join = yolo.start_relay()
         program = yolo.program(pauses={"first": [EPOCHS // 2, "never"]})
         first = join("first", program)
@@ -220,8 +218,9 @@ class TestOneRun:
         yolo.finish(yolo.start("user", *DPWA, "stop", "--all", yolo.token), first)
 
         yolo.finish(yolo.start("user", *DPWA, "pull", yolo.token, "model.safetensors"))
-        with safe_open(yolo.folder / "user/model.safetensors", "pt") as file:
-            assert float(file.metadata()["dpwa.progress"]) == pytest.approx(0.5, abs=0.02)
+        with open(yolo.folder / "user/model.safetensors", "rb") as file:
+            header = json.loads(file.read(int.from_bytes(file.read(8), "little")))
+        assert float(header["__metadata__"]["dpwa.progress"]) == pytest.approx(0.5, abs=0.02)
         yolo.finish(join("second", program))
         yolo.assert_all_read(at_most=1.05)
 

@@ -320,3 +320,5 @@ class YoloWorker:
         if trainer.best.exists():
             best, _ = load_checkpoint(trainer.best)
             unwrap_model(trainer.model).load_state_dict(best.state_dict())
+            # Under 'dpwa pull', YOLO writes its files from the moving average.
+            trainer.ema.ema.load_state_dict(best.state_dict())
