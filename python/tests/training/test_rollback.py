@@ -23,7 +23,7 @@ EVERY = 20
 LOST_AT = 55
 DATA = [{"labels": number} for number in range(8 * STEPS)]
 REMEDY = "start a new run from it: add '--run NAME' on every machine"
-WARNING = "has loaded a checkpoint, but replaces its weights"
+NOTICE = "continues from the run's model, which is newer than its checkpoint"
 
 
 class Net(nn.Linear):
@@ -148,7 +148,7 @@ def check_rollback(outages, program, older, part_of_newer):
     assert resume(team, program, older) == "trained"
     output = (outages.folder / "output0").read_text()
     assert REMEDY in output
-    assert WARNING not in output
+    assert NOTICE not in output
 
 
 @needs("transformers", "accelerate", "lightning")
@@ -172,13 +172,13 @@ class TestRollback:
         check_rollback(outages, with_lightning, "out/step=20.ckpt", "out/step=40.ckpt")
 
     @pytest.mark.slow
-    def test_a_loop_is_warned_that_the_relay_replaces_its_checkpoint(self, outages, tmp_path):
+    def test_a_loop_is_told_that_the_relay_replaces_its_checkpoint(self, outages, tmp_path):
         team = lose_run(outages, with_loop)
 
         assert resume(team, with_loop, "20.pt") == "trained"
 
         output = (tmp_path / "output0").read_text()
-        assert WARNING in output
+        assert NOTICE in output
         assert REMEDY in output
 
     @pytest.mark.slow
