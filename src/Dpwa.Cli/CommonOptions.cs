@@ -2,7 +2,6 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using Dpwa.Cli.Run;
 using Dpwa.Configuration;
-using Dpwa.Configuration.Launchers;
 
 namespace Dpwa.Cli;
 
@@ -22,20 +21,8 @@ internal static class CommonOptions
 
     public static Option<bool> JsonOption(string description = "Print the result as JSON.") => Flag("--json", description);
 
-    public static Option<string> Config(string description) =>
-        new("--config", "-c") { Description = description, HelpName = "FILE", DefaultValueFactory = _ => LaunchPlan.DefaultConfig };
-
-    /// <summary>
-    /// The configuration of running workers. The default is that of the newest run that a launcher has started in this
-    /// folder, or <c>dpwa.yaml</c> if there is none or <c>dpwa run</c> is active here.
-    /// </summary>
-    public static Option<string> RunningConfig() => new("--config", "-c")
-    {
-        Description = "Configuration file.",
-        HelpName = "FILE",
-        DefaultValueFactory = _ =>
-            LogDirectory.ConfigToShow(LogDirectory.DefaultPath) ?? PublishedConfig.Newest("") ?? LaunchPlan.DefaultConfig,
-    };
+    public static Option<string?> Config(string description = "Configuration file.") =>
+        new("--config", "-c") { Description = $"{description} [default: {ConfigurationFile.Name}]", HelpName = "FILE" };
 
     public static Option<double> AnswerTimeout() =>
         Value("--timeout", "SECONDS", "Time to wait for each worker's response.", 2.0).AtLeast(0.001).AtMostADay();

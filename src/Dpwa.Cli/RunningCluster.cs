@@ -1,5 +1,6 @@
 using Dpwa.Cli.Run;
 using Dpwa.Configuration;
+using Dpwa.Configuration.Launchers;
 using Dpwa.Discovery;
 
 namespace Dpwa.Cli;
@@ -14,6 +15,15 @@ internal static class RunningCluster
     public static WorkerAddress FromHere(WorkerAddress worker) =>
         IsHere(worker) ? worker with { Host = "127.0.0.1", Port = worker.ListenPort!.Value } : worker;
 
+    /// <summary>Returns the configuration of the newest run that a launcher has started in this folder, or null.</summary>
+    public static string? ConfigOfLaunch() => LogDirectory.ConfigToShow(LogDirectory.DefaultPath) ?? PublishedConfig.Newest("");
+
+    /// <summary>Returns the configuration to read if the user names none.</summary>
+    /// <exception cref="LaunchException">There is none.</exception>
+    public static string DefaultConfig() => ConfigOfLaunch() ?? ConfigurationFile.Find() ?? throw new LaunchException(
+        $"No run is active in {Environment.CurrentDirectory}, and there is no {ConfigurationFile.Name}. "
+            + "Change to the run's directory, pass --config, or create a configuration with 'dpwa init'.");
+
     /// <summary>
     /// Reads the configuration. If workers discover each other at run time, the result contains the workers that are
     /// running now.
@@ -23,13 +33,13 @@ internal static class RunningCluster
     /// <exception cref="LaunchException">There is no run here, no worker is running, or the list of workers cannot be read.</exception>
     public static DpwaOptions Load(string path, bool mayBeEmpty = false)
     {
-        if (path == LaunchPlan.DefaultConfig && !File.Exists(path))
+        DpwaOptions options = ConfigurationReader.Load(path, workers: [], prefersFile: true);
+        if (options is { Workers: [], Discovery: null } && !mayBeEmpty)
         {
-            throw new LaunchException($"No run is active in {Environment.CurrentDirectory}, and there is no {path}. "
-                + "Change to the run's directory, pass --config, or create a configuration with 'dpwa init'.");
+            throw new LaunchException($"{path} lists no workers. To watch a run, enter this command in the run's directory "
+                + "while it is active, without --config, or pass its token.");
         }
 
-        DpwaOptions options = ConfigurationReader.Load(path, workers: mayBeEmpty ? [] : null, prefersFile: true);
         if (options.Discovery is not { } discovery) return options;
         if (discovery.Gossip is not null) return options with { Workers = [.. options.Workers.Select(FromHere)] };
         try

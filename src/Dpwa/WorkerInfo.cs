@@ -24,8 +24,6 @@ public sealed class WorkerInfo
     /// <summary>The environment variable with the path of the configuration file.</summary>
     internal const string FileVariable = "DPWA_CONFIG";
 
-    private const string DefaultFile = "dpwa.yaml";
-
     private WorkerInfo(string name, DpwaOptions options, DataShard shard, string description)
     {
         Name = name;
@@ -130,7 +128,10 @@ public sealed class WorkerInfo
 
         if (file is null)
             return Alone(
-                $"This worker is training alone: there is no {DefaultFile} in the working directory, and {FileVariable} is not set");
+                $"This worker is training alone: there is no {ConfigurationFile.Name} in the working directory, "
+                    + $"and {FileVariable} is not set");
+        if (!ConfigurationReader.HasWorkers(file))
+            return Alone($"This worker is training alone: {file} lists no workers, and no launcher has started any");
         var options = DpwaOptions.Load(file);
         return options switch
         {
@@ -167,22 +168,21 @@ public sealed class WorkerInfo
     /// <summary>Returns the path of the configuration, which stays valid if the program moves to another folder.</summary>
     internal static string? FindFile(LaunchEnvironment here)
     {
-        string? given = here.Text(FileVariable);
-        string fallbackFolder = here.StartFolder;
-        if (given is not null)
-            fallbackFolder = here.Text("PWD") ?? here.Directory;
-        string[] folders = [here.Directory, fallbackFolder];
-        return folders.Select(folder => Path.Combine(folder, given ?? DefaultFile)).FirstOrDefault(File.Exists) ?? given;
+        if (here.Text(FileVariable) is not { } given)
+            return ConfigurationFile.Find(here.Directory) ?? ConfigurationFile.Find(here.StartFolder);
+        string[] folders = [here.Directory, here.Text("PWD") ?? here.Directory];
+        return folders.Select(folder => Path.Combine(folder, given)).FirstOrDefault(File.Exists) ?? given;
     }
 
     private static WorkerInfo FromName(string name, string? file, LaunchEnvironment here)
     {
+        if (here.IsAlone && (file is null || !ConfigurationReader.HasWorkers(file)))
+            return AloneByCount();
         if (file is null)
         {
-            if (here.IsAlone)
-                return AloneByCount();
-            throw ErrorList.Fatal(default, $"{NameVariable} is {Words.Quote(name)}, but there is no {DefaultFile} in {here.Directory}; "
-                + $"set {FileVariable} to the path of the configuration, or write one with 'dpwa init'");
+            throw ErrorList.Fatal(default,
+                $"{NameVariable} is {Words.Quote(name)}, but there is no {ConfigurationFile.Name} in {here.Directory}; "
+                    + $"set {FileVariable} to the path of the configuration, or write one with 'dpwa init'");
         }
 
         var options = DpwaOptions.Load(file);
@@ -207,8 +207,8 @@ public sealed class WorkerInfo
         if (file is null)
         {
             throw ErrorList.Fatal(default,
-                $"{called}, but the addresses of its peers are unknown; write {DefaultFile} with 'workers' or 'discovery', start them with "
-                    + $"'dpwa run', or {LaunchEnvironment.ToTrainAlone}");
+                $"{called}, but the addresses of its peers are unknown; write {ConfigurationFile.Name} with 'workers' or 'discovery', "
+                    + $"start them with 'dpwa run', or {LaunchEnvironment.ToTrainAlone}");
         }
 
         var options = DpwaOptions.Load(file);

@@ -19,7 +19,7 @@ internal sealed class CheckCommand : DpwaCommand
     /// <summary>A larger table of links does not fit a terminal. Problems are also reported in words.</summary>
     private const int MaxWorkersInLinkTable = 8;
 
-    private readonly Option<string> _path = RunningConfig();
+    private readonly Option<string?> _path = Config();
     private readonly Option<double> _timeout = AnswerTimeout();
     private readonly Option<bool> _running = Flag("--running", "Exit with 1 unless every worker is running.");
     private readonly Option<bool> _json = JsonOption();
@@ -36,7 +36,7 @@ internal sealed class CheckCommand : DpwaCommand
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        string path = arguments.GetRequiredValue(_path);
+        string path = arguments.GetValue(_path) ?? RunningCluster.DefaultConfig();
         DpwaOptions options = RunningCluster.Load(path, mayBeEmpty: true);
         var timeout = TimeSpan.FromSeconds(arguments.GetValue(_timeout));
         (IReadOnlyList<WorkerReport> reports, ClusterView? view) = await CheckAsync(options, timeout, ct);

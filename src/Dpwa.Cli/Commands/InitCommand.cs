@@ -14,7 +14,7 @@ namespace Dpwa.Cli.Commands;
 /// </remarks>
 internal sealed class InitCommand : DpwaCommand
 {
-    private readonly Option<string> _path = Config("Configuration file to create.");
+    private readonly Option<string?> _path = Config("Configuration file to create.");
     private readonly Option<int?> _workers = Value<int?>("--workers", "N", "Number of workers. [default: one per CPU]").AtLeast(1);
     private readonly Option<string> _host =
         Value("--host", "HOST", "Host name or IP address of the workers.", "127.0.0.1");
@@ -34,7 +34,7 @@ internal sealed class InitCommand : DpwaCommand
 
     protected override Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        string path = arguments.GetRequiredValue(_path);
+        string path = arguments.GetValue(_path) ?? ConfigurationFile.Find() ?? ConfigurationFile.Name;
         int workers = arguments.GetValue(_workers) ?? Environment.ProcessorCount;
         string host = arguments.GetRequiredValue(_host);
         int port = arguments.GetRequiredValue(_port);

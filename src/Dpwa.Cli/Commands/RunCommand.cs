@@ -174,11 +174,7 @@ internal sealed class RunCommand : DpwaCommand
         };
     }
 
-    private static string? SettingsFileOf(LaunchRequest request)
-    {
-        if (request.Config is not null) return request.Config;
-        return File.Exists(LaunchPlan.DefaultConfig) ? LaunchPlan.DefaultConfig : null;
-    }
+    private static string? SettingsFileOf(LaunchRequest request) => request.Config ?? ConfigurationFile.Find();
 
     /// <summary>Returns null if the run has ended, so that there is nothing to do.</summary>
     private static async Task<JoinedRun?> JoinAsync(

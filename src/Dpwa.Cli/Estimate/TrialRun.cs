@@ -73,7 +73,7 @@ internal sealed class TrialRun(LaunchRequest request, int? workers, bool printsJ
     /// <summary>Returns the user's settings with the planned workers. Their addresses are never used.</summary>
     private DpwaOptions PlannedOptions()
     {
-        string? file = request.Config ?? (File.Exists(LaunchPlan.DefaultConfig) ? LaunchPlan.DefaultConfig : null);
+        string? file = request.Config ?? ConfigurationFile.Find();
         DpwaOptions settings = file is null ? new() : ConfigurationReader.Load(file, workers: [], prefersFile: true);
         string[] names = [.. WorkerNames.AllWorkers(settings).Select(worker => worker.Name)];
         int count = workers ?? (names.Length > 1 ? names.Length : DefaultWorkers);

@@ -53,10 +53,8 @@ internal sealed record LaunchRequest(
 /// <param name="Workers">The workers to start, in the order of the configuration.</param>
 internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Workers, IReadOnlyList<MessageLine> Notes)
 {
-    public const string DefaultConfig = "dpwa.yaml";
-
     /// <summary>Returns the option that makes <c>dpwa run</c> and others read this configuration.</summary>
-    public static string ConfigOption(string path) => path == DefaultConfig ? "" : $" --config {path}";
+    public static string ConfigOption(string path) => ConfigurationFile.IsDefault(path) ? "" : $" --config {path}";
 
     /// <summary>
     /// Reads the configuration and finds the workers of this machine. Also checks that each worker can listen on its
@@ -216,11 +214,19 @@ internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Worke
     /// <summary>Returns a configuration that has workers. If the user has none, or only settings, it is generated.</summary>
     private static string FindConfig(LaunchRequest request, LogDirectory directory, List<MessageLine> notes)
     {
-        string? config = request.Config ?? directory.JoinedConfig ?? (File.Exists(DefaultConfig) ? DefaultConfig : null);
+        string? config = request.Config ?? directory.JoinedConfig ?? ConfigurationFile.Find();
         if (request.Workers is not { } count)
         {
-            return config ?? throw new LaunchException($"There is no {DefaultConfig} in this directory. Pass --workers N before the "
-                + "program to run N local workers, create a configuration with 'dpwa init', or pass one with --config.");
+            const string remedy = "Pass --workers N before the program to run N local workers";
+            if (config is null)
+            {
+                throw new LaunchException($"There is no {ConfigurationFile.Name} in this directory. {remedy}, "
+                    + "create a configuration with 'dpwa init', or pass one with --config.");
+            }
+
+            return ConfigurationReader.HasWorkers(config)
+                ? config
+                : throw new LaunchException($"{config} lists no workers. {remedy}, or list them under 'workers'.");
         }
 
         DpwaOptions settings = config is null ? new() : ConfigurationReader.Load(config, workers: [], prefersFile: true);

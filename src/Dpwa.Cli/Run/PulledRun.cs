@@ -20,7 +20,7 @@ internal sealed class PulledRun : IDisposable
     public PulledRun(IReadOnlyList<string> command, string? config)
     {
         WorkerCommand.Resolve(command, prefersExecutable: true);
-        config ??= File.Exists(LaunchPlan.DefaultConfig) ? LaunchPlan.DefaultConfig : null;
+        config ??= ConfigurationFile.Find();
         DpwaOptions settings = config is null ? new() : ConfigurationReader.Load(config, workers: []);
 
         // An unchanged program joins only a run that has peers. Their addresses are never used.

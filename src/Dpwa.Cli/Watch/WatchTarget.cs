@@ -4,7 +4,6 @@ using Dpwa.Cli.Join;
 using Dpwa.Cli.Remote;
 using Dpwa.Cli.Run;
 using Dpwa.Configuration;
-using Dpwa.Configuration.Launchers;
 using Dpwa.Hosting;
 using Dpwa.Ranks;
 
@@ -21,7 +20,7 @@ internal sealed class WatchTarget
     };
     private readonly Option<string?> _run = CommonOptions.RunName("Name of the run, as given to 'dpwa run' (with a token).");
 
-    public Option<string> Config { get; } = CommonOptions.RunningConfig();
+    public Option<string?> Config { get; } = CommonOptions.Config();
 
     public void AddTo(Command command)
     {
@@ -43,7 +42,7 @@ internal sealed class WatchTarget
     {
         if (!UsesToken(arguments.CommandResult))
         {
-            string path = arguments.GetRequiredValue(Config);
+            string path = arguments.GetValue(Config) ?? RunningCluster.DefaultConfig();
             DpwaOptions options = RunningCluster.Load(path);
             var watch = ClusterWatch.Of(Operator.Of(options, TimeSpan.FromSeconds(timeout ?? localTimeout)));
             return new WatchedRun(path, WorkerNames.AllWorkers(options), watch) { Config = path };
@@ -60,7 +59,7 @@ internal sealed class WatchTarget
     {
         if (AsksForToken(given)) return true;
         if (HasConfig(given) || string.IsNullOrWhiteSpace(Environment.GetEnvironmentVariable(TokenArgument.Variable))) return false;
-        return (LogDirectory.ConfigToShow(LogDirectory.DefaultPath) ?? PublishedConfig.Newest("")) is null;
+        return RunningCluster.ConfigOfLaunch() is null;
     }
 
     private bool AsksForToken(CommandResult given) => given.GetResult(_token) is { Tokens.Count: > 0 } || given.GetResult(_run) is not null;

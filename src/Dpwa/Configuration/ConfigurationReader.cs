@@ -1,9 +1,10 @@
 using System.Text;
+using System.Text.RegularExpressions;
 
 namespace Dpwa.Configuration;
 
 /// <summary>Reads YAML into <see cref="DpwaOptions"/>, without reflection, so that it works with ahead-of-time compilation.</summary>
-internal static class ConfigurationReader
+internal static partial class ConfigurationReader
 {
     // Enough for ten thousand workers.
     private const int MaxLength = 1024 * 1024;
@@ -25,6 +26,9 @@ internal static class ConfigurationReader
             : options;
     }
 
+    /// <summary>Returns true if a file says who the workers are; false if it has only settings, or nothing.</summary>
+    public static bool HasWorkers(string path) => Load(path, workers: [], prefersFile: true) is not { Workers: [], Discovery: null };
+
     public static DpwaOptions Parse(string yaml, string? file, IReadOnlyList<WorkerAddress>? workers = null, bool prefersFile = false)
     {
         ArgumentNullException.ThrowIfNull(yaml);
@@ -37,11 +41,11 @@ internal static class ConfigurationReader
             throw ErrorList.Fatal(start, "this is not a text file: it contains a NUL character");
 
         var errors = new ErrorList();
-        YamlValue document = YamlReader.Read(file, yaml.TrimStart('\uFEFF'));
+        YamlValue document = YamlReader.Read(file, AnySpace().Replace(yaml.TrimStart('\uFEFF'), " "));
         var map = new YamlMap(document.Location, Entries(document, errors));
         if (workers is not null && !prefersFile)
             map.Entries.RemoveAll(entry => entry.Sets("workers"));
-        if (workers is null && !map.Entries.Exists(entry => entry.Sets("workers") || entry.Sets("discovery")))
+        if (workers is null && !map.Entries.Exists(entry => entry.HasValue && (entry.Sets("workers") || entry.Sets("discovery"))))
             errors.Add(map.Location, "workers is missing; list them as in 'workers: [{name: w1, host: 10.0.0.1, port: 23700}]'");
 
         DpwaOptions options = GossipMethods.Options(Method(document, map)) with { Source = file, Workers = workers ?? [] };
@@ -51,7 +55,7 @@ internal static class ConfigurationReader
         foreach ((string key, string message) in OptionsValidator.Conflicts(options))
         {
             YamlEntry? cause = map.Entries.Find(entry => entry.Sets(key));
-            errors.Add((cause ?? map.Entries.Find(entry => entry.Key == "method"))?.Location ?? map.Location, message);
+            errors.Add((cause ?? map.Entries.Find(entry => entry.Sets("method")))?.Location ?? map.Location, message);
         }
 
         errors.ThrowIfAny();
@@ -63,8 +67,10 @@ internal static class ConfigurationReader
     {
         if (document is YamlMap map)
             return map.Entries;
+        if (document is YamlScalar { Text: null })
+            return [];
         if (document is not YamlList list)
-            throw ErrorList.Fatal(document.Location, $"the configuration must be a map such as 'workers: …', but is {document}");
+            throw ErrorList.Fatal(document.Location, $"write each setting as 'key: value', with a space after the colon, not as {document}");
 
         List<YamlEntry> entries = [];
         foreach (YamlValue item in list.Items)
@@ -82,9 +88,10 @@ internal static class ConfigurationReader
     /// <summary>Returns the method, whose settings apply unless the file has others.</summary>
     private static string Method(YamlValue document, YamlMap map)
     {
-        if (map.Entries.Find(entry => entry.Key == "method")?.Value is YamlScalar { Text: { } name } && GossipMethods.Names.Contains(name))
-            return name;
-        bool isOriginal = document is YamlList || map.Entries.Exists(entry => KeysOfOriginal.Contains(entry.Key));
+        if (map.Entries.Find(entry => entry.Sets("method"))?.Value is YamlScalar { Text: { } text }
+            && GossipMethods.Names.FirstOrDefault(name => Words.AreSame(name, text)) is { } method)
+            return method;
+        bool isOriginal = document is YamlList || map.Entries.Exists(entry => KeysOfOriginal.Any(entry.Sets));
         return isOriginal ? GossipMethods.Pull : GossipMethods.Auto;
     }
 
@@ -113,4 +120,8 @@ internal static class ConfigurationReader
             throw ErrorList.Fatal(location, $"the file cannot be read: {e.Message}");
         }
     }
+
+    // Text from a web page or a chat has non-breaking spaces, which YAML takes for letters.
+    [GeneratedRegex(@"\p{Zs}")]
+    private static partial Regex AnySpace();
 }

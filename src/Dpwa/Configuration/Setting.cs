@@ -1,4 +1,3 @@
-using System.Collections.Immutable;
 using System.Globalization;
 
 namespace Dpwa.Configuration;
@@ -26,6 +25,9 @@ internal abstract class Setting<T>(string key, string meaning)
     /// <summary>true for a key without effect that is accepted only because files of the original Python library contain it.</summary>
     public bool IsHidden { get; init; }
 
+    /// <summary>The keys that belong under this one.</summary>
+    public virtual IEnumerable<string> InnerKeys => [];
+
     /// <summary>Returns the options with a value from a file. Reports an invalid value, and leaves the options as they are.</summary>
     /// <param name="options">The record.</param>
     /// <param name="value">The value.</param>
@@ -45,11 +47,11 @@ internal abstract class ValueSetting<T>(string key, string meaning) : Setting<T>
 {
     public override T Read(T options, YamlValue value, string name, ErrorList errors)
     {
-        string? text = (value as YamlScalar)?.Text;
+        string? text = value is YamlScalar { Text: { } written } ? Respell(written) : null;
         string? fault = text is null ? $"must be {Expected}, but is {value}" : Fault(text);
         if (fault is null)
             return Set(options, text!);
-        errors.Add(value.Location, $"{name} {fault}");
+        errors.Add(value.Location, $"{name} {fault}{Advice(text ?? "")}");
         return options;
     }
 
@@ -60,6 +62,12 @@ internal abstract class ValueSetting<T>(string key, string meaning) : Setting<T>
     }
 
     public override string? Write(T options) => Get(options) is { } text ? Words.Yaml(text) : null;
+
+    /// <summary>Returns a value from a file in the spelling that code must use.</summary>
+    protected virtual string Respell(string text) => text;
+
+    /// <summary>Returns the end of the message about an invalid value in a file, which says how to write it.</summary>
+    protected virtual string Advice(string text) => "";
 
     protected abstract string? Get(T options);
 
@@ -88,6 +96,9 @@ internal sealed class NumberSetting<T>(
 {
     public bool IsWhole { get; init; }
 
+    /// <summary>null for a plain number.</summary>
+    public Unit? Unit { get; init; }
+
     public override string Expected
     {
         get
@@ -109,7 +120,22 @@ internal sealed class NumberSetting<T>(
         return isValid ? null : $"must be {Expected}, but is {Words.Quote(text)}";
     }
 
-    private static double Parse(string text)
+    protected override string Advice(string text)
+    {
+        if (text.Contains(',', StringComparison.Ordinal))
+            return "; write numbers without commas, as in 2500 or 0.5";
+        return Unit is null ? "" : $"; give {Unit.Name} or a unit, as in {Unit.Examples}, or delete the key for its default";
+    }
+
+    private double Parse(string text)
+    {
+        int end = text.AsSpan().LastIndexOfAnyInRange('0', '9') + 1;
+        return Unit is not null && text[end..].Trim() is [_, ..] unit and not "."
+            ? ParsePlain(text[..end]) * Unit.SizeOf(unit)
+            : ParsePlain(text);
+    }
+
+    private static double ParsePlain(string text)
     {
         // The Python library reads 2_500 as 2500, and 0755 as octal. Other programs read 0755 as decimal, so it is an error.
         bool isAmbiguous = text.TrimStart('+', '-') is ['0', >= '0' and <= '9', ..];
@@ -156,6 +182,8 @@ internal class WordSetting(
 {
     public override string Expected => $"{string.Join(", ", words.SkipLast(1))} or {words[^1]}";
 
+    protected override string Respell(string text) => words.FirstOrDefault(word => Words.AreSame(word, text)) ?? text;
+
     protected override string? Get(DpwaOptions options) => get(options);
 
     protected override DpwaOptions Set(DpwaOptions options, string text) => set(options, text);
@@ -190,8 +218,10 @@ internal sealed class MapSetting<T, TPart>(
 {
     public override string Expected => expected;
 
-    /// <summary>Handles a scalar (or null) given instead of the map. Returns the updated options, or null if it is invalid.</summary>
-    public Func<T, string?, T?> Short { get; init; } = (_, _) => null;
+    public override IEnumerable<string> InnerKeys => keys.Documented.Select(setting => setting.Key);
+
+    /// <summary>Handles a scalar given instead of the map. Returns the updated options, or null if it is invalid.</summary>
+    public Func<T, string, T?> Short { get; init; } = (_, _) => null;
 
     /// <summary>Whether a misplaced value may be a secret, which messages must not repeat.</summary>
     public bool IsSecret { get; init; }
@@ -200,7 +230,7 @@ internal sealed class MapSetting<T, TPart>(
     {
         if (value is YamlMap map)
             return set(options, keys.Read(get(options) ?? empty, map, $"{name}.", errors));
-        if (value is YamlScalar scalar && Short(options, scalar.Text) is { } result)
+        if (value is YamlScalar { Text: { } text } && Short(options, text) is { } result)
             return result;
         errors.Add(value.Location, $"{name} must be {expected}{(IsSecret ? "" : $", but is {value}")}");
         return options;
@@ -213,66 +243,4 @@ internal sealed class MapSetting<T, TPart>(
     }
 
     public override string? Write(T options) => get(options) is { } part ? $"{{{string.Join(", ", keys.Write(part))}}}" : null;
-}
-
-/// <summary>The keys that a map may have.</summary>
-internal sealed class SettingTable<T>(params ImmutableArray<Setting<T>> all)
-{
-    public ImmutableArray<Setting<T>> All => all;
-
-    /// <summary>The keys that appear in the documentation and in suggestions.</summary>
-    public IEnumerable<Setting<T>> Documented => all.Where(setting => !setting.IsHidden);
-
-    /// <summary>Returns the options with the values of a map. Reports unknown, repeated and missing keys, and invalid values.</summary>
-    /// <param name="options">The record.</param>
-    /// <param name="map">The map.</param>
-    /// <param name="owner">The prefix of the keys in messages, such as <c>discovery.</c></param>
-    /// <param name="errors">Collects the errors.</param>
-    public T Read(T options, YamlMap map, string owner, ErrorList errors)
-    {
-        var given = new Dictionary<string, YamlEntry>(StringComparer.Ordinal);
-        foreach (YamlEntry entry in map.Entries)
-        {
-            if (all.FirstOrDefault(setting => entry.Sets(setting.Key)) is not { Key: var key })
-                errors.Add(entry.Location, Unknown(entry.Key, owner));
-            else if (!given.TryAdd(key, entry))
-                errors.Add(entry.Location, Duplicate(entry, given[key], key));
-        }
-
-        // Read in table order, because the valid values of 'constant' depend on 'interpolation'.
-        foreach (Setting<T> setting in all)
-        {
-            if (given.TryGetValue(setting.Key, out YamlEntry? entry))
-                options = setting.Read(options, entry.Value, owner + entry.Key, errors);
-            else if (setting.IsRequired)
-                errors.Add(map.Location, $"{owner}{setting.Key} is missing");
-        }
-
-        return options;
-    }
-
-    public void Check(T options, string owner, ErrorList errors)
-    {
-        foreach (Setting<T> setting in all)
-            setting.Check(options, owner + setting.Key, errors);
-    }
-
-    /// <summary>Returns a line <c>key: value</c> for each key.</summary>
-    public IEnumerable<string> Write(T options) =>
-        from setting in all
-        let value = setting.Write(options)
-        where value is not null
-        select $"{setting.Key}: {value}";
-
-    private static string Duplicate(YamlEntry entry, YamlEntry first, string key) => entry.Key == first.Key
-        ? $"duplicate key '{entry.Key}'; it is already set at {first.Location}"
-        : $"'{entry.Key}' and '{first.Key}' (at {first.Location}) are two names for the same key; keep only '{key}'";
-
-    private string Unknown(string key, string owner) => (owner + key) switch
-    {
-        "topology" => "the key topology has been removed; delete it, because peers are chosen at random",
-        "discovery.dns" => "the key discovery.dns has been removed; use a shared 'folder', or join with a token from 'dpwa token'",
-        "discovery.port" => "the key discovery.port has been removed together with discovery.dns; delete it",
-        _ => $"unknown key {Words.Quote(key)}{Words.Suggest(key, [.. Documented.Select(setting => setting.Key)])}",
-    };
 }

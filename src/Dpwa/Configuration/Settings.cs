@@ -10,7 +10,7 @@ internal static class Settings
     private const double DayInMs = 24 * 60 * 60 * 1000;
 
     public static SettingTable<DpwaOptions> Table { get; } = new(
-        new WorkersSetting { Default = "required without `discovery`", More = "#workers" },
+        new WorkersSetting { Default = "from `--workers`, a token or a launcher", More = "#workers" },
         new MapSetting<DpwaOptions, DiscoveryOptions>(
             "discovery", "{gossip: WORKERS} or {folder: PATH}",
             new(
@@ -37,26 +37,27 @@ internal static class Settings
         { IsWhole = true },
         new NumberSetting<DpwaOptions>("timeout_ms", 1, DayInMs, o => o.Timeout.TotalMilliseconds, (o, v) => o with { Timeout = Time(v) },
             "The timeout for a single network operation, in milliseconds.")
-        { More = "#timeouts" },
+        { Unit = Unit.Milliseconds, More = "#timeouts" },
         new NumberSetting<DpwaOptions>(
             "exchange_deadline_ms", 1, 10 * DayInMs,
             o => o.ExchangeDeadline?.TotalMilliseconds, (o, v) => o with { ExchangeDeadline = Time(v) },
             "The timeout for a whole exchange, including retries with other peers, in milliseconds.")
         {
+            Unit = Unit.Milliseconds,
             Default = "10 × `timeout_ms` or more",
             More = "#timeouts",
         },
         new NumberSetting<DpwaOptions>(
             "outage_timeout_ms", 0, DayInMs, o => o.OutageTimeout.TotalMilliseconds, (o, v) => o with { OutageTimeout = Time(v) },
             "How long the final merge and model transfers wait for a peer that has fallen silent, in milliseconds.")
-        { More = "../concepts/reliability.md#network-outages" },
+        { Unit = Unit.Milliseconds, More = "../concepts/reliability.md#network-outages" },
         new EnumSetting<TransportChoice>(
             "transport", ["auto", "tcp", "shared_memory"], o => o.Transport, (o, v) => o with { Transport = v },
             "How parameters are transferred. `auto` uses shared memory within a machine and TCP otherwise.")
         { More = "#transport" },
         new NumberSetting<DpwaOptions>("max_upload", 0.001, 1e6, o => o.MaxUpload, (o, v) => o with { MaxUpload = v },
             "The maximum rate at which a worker sends, in Mbit/s.")
-        { Default = "no limit", More = "#limit-the-traffic" },
+        { Unit = Unit.MegabitsPerSecond, Default = "no limit", More = "#limit-the-traffic" },
         new EnumSetting<BootstrapSource>("bootstrap", ["none", "peer", "first"], o => o.Bootstrap, (o, v) => o with { Bootstrap = v },
             "With `peer`, a worker that joins late copies a peer's model. With `first`, all workers also start from the weights of rank 0.")
         { Default = "`peer`; with `dpwa.Training`, `first`", More = "../concepts/decisions.md#state-transfer" },
@@ -100,7 +101,7 @@ internal static class Settings
         {
             Default = "none",
             More = "../guides/encryption.md",
-            Short = (o, folder) => string.IsNullOrEmpty(folder) ? null : o with { Tls = TlsOptions.Folder(folder) },
+            Short = (o, folder) => folder.Length == 0 ? null : o with { Tls = TlsOptions.Folder(folder) },
         },
         new TextSetting<DpwaOptions>(
             "cluster", o => o.Cluster, (o, v) => o with { Cluster = v }, text => text.Length == 0 ? null : TextRules.Name(text),
@@ -129,7 +130,7 @@ internal static class Settings
             "The mixing factor for `interpolation: constant`, from 0 to 1.")
         {
             // The Python library's sample writes 0 for "no settings". With the constant method, that would look like a factor.
-            Short = (o, text) => text is null || (text == "0" && o.Interpolation != "constant") ? o : null,
+            Short = (o, text) => text == "0" && o.Interpolation != "constant" ? o : null,
         },
         WithoutSettings("clock"),
         WithoutSettings("loss"),
@@ -140,14 +141,21 @@ internal static class Settings
     /// <summary>Returns the options as a file that contains every key.</summary>
     public static string Write(DpwaOptions options) => string.Concat(Table.Write(options).Select(line => line + "\n"));
 
-    // YAML 1.1 allows both on/off and true/false, and YAML writers prefer the latter.
     private static TextSetting<PolicyOptions> Switch(
         string key, Func<PolicyOptions, bool> get, Func<PolicyOptions, bool, PolicyOptions> set) =>
         new(
             key,
             options => get(options) ? "on" : "off",
-            (options, text) => set(options, text is "on" or "true"),
-            text => text is "on" or "off" or "true" or "false" ? null : $"must be on or off, but is {Words.Quote(text)}");
+            (options, text) => set(options, IsOn(text) is true),
+            text => IsOn(text) is null ? $"must be on or off, but is {Words.Quote(text)}" : null);
+
+    // The words of YAML 1.1, and the numbers that environment variables use.
+    private static bool? IsOn(string text) => text.ToLowerInvariant() switch
+    {
+        "on" or "true" or "yes" or "1" => true,
+        "off" or "false" or "no" or "0" => false,
+        _ => null,
+    };
 
     private static TextSetting<TlsOptions> TlsFile(string key, Func<TlsOptions, string?> get, Func<TlsOptions, string, TlsOptions> set) =>
         new(key, tls => get(tls) ?? "", set, TextRules.NotEmpty) { IsRequired = true };
@@ -156,7 +164,7 @@ internal static class Settings
         new(key, "empty", new(), new(), _ => null, (o, _) => o, meaning: "")
         {
             IsHidden = true,
-            Short = (o, text) => text is null or "0" ? o : null,
+            Short = (o, text) => text == "0" ? o : null,
         };
 
     // TimeSpan.FromMilliseconds truncates to ticks, so a value would not survive writing and reading.

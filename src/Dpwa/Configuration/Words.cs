@@ -56,6 +56,10 @@ internal static partial class Words
         return known.Count == 0 ? "" : $"; expected: {List(known)}";
     }
 
+    /// <summary>Returns true if two names differ only in their case and in what separates their words; otherwise, false.</summary>
+    public static bool AreSame(string a, string b) =>
+        Separator().Replace(a, "").Equals(Separator().Replace(b, ""), StringComparison.OrdinalIgnoreCase);
+
     /// <summary>Returns the name that a misspelt one most likely means, or null if none is near.</summary>
     public static string? Nearest(string text, IEnumerable<string> known)
     {
@@ -105,4 +109,7 @@ internal static partial class Words
 
     [GeneratedRegex(@"^(?!null\z)-?[a-z0-9][a-z0-9_.+-]*\z", RegexOptions.IgnoreCase | RegexOptions.CultureInvariant)]
     private static partial Regex Plain();
+
+    [GeneratedRegex(@"(?<=[a-zA-Z])[_ \p{Pd}](?=[a-zA-Z])")]
+    private static partial Regex Separator();
 }

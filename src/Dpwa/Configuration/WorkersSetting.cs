@@ -25,6 +25,12 @@ internal sealed class WorkersSetting() : Setting<DpwaOptions>("workers", "The na
 
     public override DpwaOptions Read(DpwaOptions options, YamlValue value, string name, ErrorList errors)
     {
+        if (value is YamlScalar scalar && uint.TryParse(scalar.Text, out uint count))
+        {
+            errors.Add(value.Location, $"{name} lists addresses, not a number; delete it, and use 'dpwa run --workers {count} PROGRAM'");
+            return options;
+        }
+
         if (value is not YamlList { Items.Count: > 0 } list)
         {
             errors.Add(value.Location, $"{name} must be {Expected}, but is {(value is YamlList ? "empty" : value)}");

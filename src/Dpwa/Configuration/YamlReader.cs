@@ -26,8 +26,11 @@ internal sealed record YamlMap(SourceLocation Location, List<YamlEntry> Entries)
 
 internal sealed record YamlEntry(SourceLocation Location, string Key, YamlValue Value)
 {
+    /// <summary>false if the value is missing or commented out. The key then has its default.</summary>
+    public bool HasValue => Value is not YamlScalar { Text: null };
+
     /// <summary>Returns true if this entry has a key. The original Python library says <c>nodes</c> for <c>workers</c>.</summary>
-    public bool Sets(string key) => (Key == "nodes" ? "workers" : Key) == key;
+    public bool Sets(string key) => Words.AreSame(Key, key) || (key == "workers" && Words.AreSame(Key, "nodes"));
 }
 
 /// <summary>
@@ -147,8 +150,7 @@ internal sealed class YamlReader
             if (key.Value == "<<")
                 merged.AddRange(value is YamlList list ? list.Items : [value]);
             else
-                // The parser may place a missing value on another line.
-                entries.Add(new(location, key.Value, value is YamlScalar { Text: null } ? value with { Location = location } : value));
+                entries.Add(new(location, key.Value, value));
         }
 
         // Merge keys ('<<: *defaults') are of YAML 1.1, which the Python library reads. A map's own keys take precedence.

@@ -24,20 +24,11 @@ public sealed class ErrorTests : IDisposable
     public void Keys(string line, int column, string message) => Check(line, column, message);
 
     [Theory]
-    [InlineData("topology: hosts", 1, "the key topology has been removed; delete it, because peers are chosen at random")]
-    [InlineData(
-        "discovery: {dns: workers}", 13,
-        "the key discovery.dns has been removed; use a shared 'folder', or join with a token from 'dpwa token'")]
-    [InlineData("discovery: {port: 4000}", 13, "the key discovery.port has been removed together with discovery.dns; delete it")]
-    public void A_removed_key_is_an_error_with_a_remedy(string line, int column, string message) => Check(line, column, message);
-
-    [Theory]
     [InlineData("fetch_probability: 1.5", 20, "fetch_probability must be a number from 0 to 1, but is '1.5'")]
     [InlineData("fetch_probability: .nan", 20, "fetch_probability must be a number from 0 to 1, but is '.nan'")]
     [InlineData("divergence_threshold: 1e999", 23, "divergence_threshold must be a number from 0, but is '1e999'")]
-    [InlineData("timeout_ms: 30s", 13, "timeout_ms must be a number from 1 to 86400000, but is '30s'")]
-    [InlineData("timeout_ms: 02500", 13, "timeout_ms must be a number from 1 to 86400000, but is '02500'")]
-    [InlineData("timeout_ms:", 1, "timeout_ms must be a number from 1 to 86400000, but is empty")]
+    [InlineData("seed: 0755", 7, "seed must be an integer, but is '0755'")]
+    [InlineData("seed: 30s", 7, "seed must be an integer, but is '30s'")]
     [InlineData("max_connections: 1.5", 18, "max_connections must be an integer from 1, but is '1.5'")]
     [InlineData("seed: 99999999999", 7, "seed must be an integer, but is '99999999999'")]
     [InlineData("seed: [1]", 7, "seed must be an integer, but is a list")]
@@ -62,6 +53,7 @@ public sealed class ErrorTests : IDisposable
 
     [Theory]
     [InlineData("{name: w2, host: b}", 5, "port is missing")]
+    [InlineData("{name: w2, host: b, port: }", 5, "port is missing")]
     [InlineData("w2", 5, "a worker must be a map such as {name: w1, host: 10.0.0.1, port: 23700}, but is 'w2'")]
     [InlineData("{name: w2, host: b, port: 0}", 31, "port must be an integer from 1 to 65535, but is '0'")]
     [InlineData("{name: '', host: b, port: 1}", 12, "name is empty")]
@@ -81,7 +73,6 @@ public sealed class ErrorTests : IDisposable
         "seed: 1",
         "line 1, column 1: workers is missing; list them as in 'workers: [{name: w1, host: 10.0.0.1, port: 23700}]'")]
     [InlineData("workers: []", "line 1, column 10: workers must be a list such as [{name: w1, host: 10.0.0.1, port: 23700}], but is empty")]
-    [InlineData("# only a comment\n", "line 1, column 1: the configuration must be a map such as 'workers: …', but is empty")]
     [InlineData(
         "- {clock: 0, loss: 0}\n- nodes: [{name: a, host: a, port: 1}]",
         "line 1, column 3: each item of this list must have exactly one key; write '- ' before each key")]

@@ -106,6 +106,30 @@ public sealed class WorkerInfoTests : IDisposable
         Assert.Equal("w2", LaunchedTaskTests.Find($"{environment} PWD={_directory.Location}", moved).Name);
     }
 
+    [Theory]
+    [InlineData("DPWA_NAME=w2")]
+    [InlineData("DPWA_RANK=1 DPWA_WORLD_SIZE=2")]
+    [InlineData($"{SlurmStep} SLURM_STEP_NODELIST=a[1-2] SLURM_STEP_TASKS_PER_NODE=1(x2)")]
+    public void Dpwa_yml_is_read_unless_there_is_a_file_of_each_name(string environment)
+    {
+        File.WriteAllText(Path.Combine(_directory.Location, "dpwa.yml"), TwoWorkers);
+        Assert.Equal(7, LaunchedTaskTests.Find(environment, _directory.Location).Options.ExchangeEvery);
+        Assert.Contains("dpwa.yml; move all settings into one of the two", Error(environment, TwoWorkers), StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("", "")]
+    [InlineData("", "---\n# max_upload: 5\n")]
+    [InlineData("", "workers:\n#  - {name: w1, host: a, port: 1}\n")]
+    [InlineData("", "exchange_every: 7")]
+    [InlineData("DPWA_NAME=w2 DPWA_WORLD_SIZE=1", "")]
+    public void A_worker_whose_file_lists_nobody_trains_alone_as_without_the_file(string environment, string yaml)
+    {
+        WorkerInfo place = Find(environment, yaml);
+        Assert.Equal(new DataShard(0, 1), place.Shard);
+        Assert.StartsWith("This worker is training alone", place.Description, StringComparison.Ordinal);
+    }
+
     [Fact]
     public void Workers_meet_in_a_folder_beside_the_file_wherever_they_are_started() =>
         Assert.Equal(Path.Combine(_directory.Location, "run"), Find("", "discovery: {folder: run}").Options.Discovery!.Folder);
@@ -146,7 +170,6 @@ public sealed class WorkerInfoTests : IDisposable
     [Theory]
     [InlineData("discovery: {}", "discovery needs exactly one of gossip and folder")]
     [InlineData("discovery: {folder: a, gossip: 2}", "discovery needs exactly one of gossip and folder")]
-    [InlineData("exchange_every: 7", "workers is missing")]
     public void Invalid_discovery_settings_are_an_error(string yaml, string message) =>
         Assert.Contains(message, Error("", yaml), StringComparison.Ordinal);
 
