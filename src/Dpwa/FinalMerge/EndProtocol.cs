@@ -285,7 +285,8 @@ internal sealed class EndProtocol(
         var id = new FinalId(nonce.Value, Ledger.Progress, workers, Ledger.IsFull);
         return Summaries.Describe(id, heartbeats.ViewWithCounts(), Ledger, verdicts, method) with
         {
-            Totals = new FinalTotals(heartbeats.Lifetime.Age, context.Now - _mergeBegan!.Value, Request.Loss ?? double.NaN),
+            Totals = new FinalTotals(
+                heartbeats.Lifetime.Age, context.Now - _mergeBegan!.Value, Request.Loss ?? double.NaN, Request.MeanFactor),
         };
     }
 

@@ -14,4 +14,7 @@ internal sealed record EndRequest(
     public static readonly TimeSpan TimeToEnd = TimeSpan.FromMinutes(10);
 
     public static readonly TimeSpan LongestWait = TimeSpan.FromDays(10);
+
+    /// <summary>The mean factor of its learning rate, for the summary; null unless that has followed the slope of the loss.</summary>
+    public double? MeanFactor { get; init; }
 }

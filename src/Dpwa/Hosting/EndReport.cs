@@ -31,7 +31,7 @@ internal sealed class EndReport(
     public RunSummary Summarize(MembershipSnapshot members, string? endedBy)
     {
         FinalTotals totals = end.Result?.Totals
-            ?? new FinalTotals(heartbeats.Lifetime.Age, TimeSpan.Zero, loop.Progress.RecentLoss ?? double.NaN);
+            ?? new FinalTotals(heartbeats.Lifetime.Age, TimeSpan.Zero, loop.Progress.RecentLoss ?? double.NaN, loop.Scaling.MeanFactor);
         Ledger ledger = ledgers.LiveLedger(new Ledger());
         RunSummary summary = Summaries.Of(members, context.Peers.Names, ledger, end.Result, endedBy, totals) with
         {
@@ -50,8 +50,8 @@ internal sealed class EndReport(
         return summary with
         {
             LearningRateFactor = loop.Scaling.FinalFactor,
-            MeanLearningRateFactor = loop.Scaling.MeanFactor,
-            Recipe = loop.Text.DescribeRecipe([.. members.All.Select(entry => entry.Steps).Where(steps => steps > 0)]),
+            MeanLearningRateFactor = totals.MeanFactor,
+            Recipe = loop.Text.DescribeRecipe([.. members.All.Select(entry => entry.Steps).Where(steps => steps > 0)], totals.MeanFactor),
         };
     }
 

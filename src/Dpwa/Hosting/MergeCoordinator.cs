@@ -141,6 +141,7 @@ internal sealed class MergeCoordinator(
             IsNonIid = isNonIid,
             Step = policies.StepTime,
             Loss = loop.Progress.RecentLoss,
+            MeanFactor = loop.Scaling.MeanFactor,
         });
         sessions.Current.State = merge;
         loop.End();

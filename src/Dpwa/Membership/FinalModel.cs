@@ -37,7 +37,7 @@ internal sealed record FinalModel(FinalId Id, (long Planned, long Read) Samples,
 }
 
 /// <summary>The numbers of the summary that each worker would measure a little differently. A loss that is not known is NaN.</summary>
-internal readonly record struct FinalTotals(TimeSpan Duration, TimeSpan MergeTime, double Loss);
+internal readonly record struct FinalTotals(TimeSpan Duration, TimeSpan MergeTime, double Loss, double? MeanFactor = null);
 
 /// <summary>See <see cref="WorkerShare.Contribution"/> and <see cref="WorkerShare.MissingSteps"/>.</summary>
 internal readonly record struct FinalShare(Contribution Contribution, long MissingSteps = 0);

@@ -37,6 +37,7 @@ internal static class MembershipFormat
     private const long MaxCount = 1L << 53;
 
     private const int MaxResets = ushort.MaxValue - 1;
+    private const double MaxFactor = 1e6;
 
     /// <summary>The limit of all durations: about 35 years.</summary>
     private const long MaxMilliseconds = 1L << 40;
@@ -199,7 +200,7 @@ internal static class MembershipFormat
             Contribution = (Schema.Contribution)one.Value.Contribution,
             MissingSteps = (uint)Math.Min(one.Value.MissingSteps, uint.MaxValue),
         });
-        return new Schema.FinalModel
+        var fields = new Schema.FinalModel
         {
             Id = final.Id.ToSchema(),
             PlannedSamples = Math.Clamp(final.Samples.Planned, 0, MaxCount),
@@ -210,19 +211,23 @@ internal static class MembershipFormat
             Loss = final.Totals.Loss,
             MissingShare = final.MissingShare,
         };
+        if (final.Totals.MeanFactor is { } factor)
+            fields.MeanLrFactor = Math.Min(factor, MaxFactor);
+        return fields;
     }
 
     private static FinalModel? From(Schema.FinalModel? fields)
     {
         if (fields is null)
             return null;
-        Untrusted.Require(fields is { Shares.Count: <= MaxEntries, MissingShare: >= 0 and <= 1 });
+        Untrusted.Require(fields is { Shares.Count: <= MaxEntries, MissingShare: >= 0 and <= 1, MeanLrFactor: >= 0 and <= MaxFactor });
+        double? factor = fields.HasMeanLrFactor ? fields.MeanLrFactor : null;
         Dictionary<ulong, FinalShare> shares = [];
         foreach (Schema.FinalShare share in fields.Shares)
             shares[share.Worker] = new FinalShare((Contribution)Untrusted.Known(share.Contribution), share.MissingSteps);
         return new FinalModel(FinalId.From(fields.Id), (Count(fields.PlannedSamples), Count(fields.ReadSamples)), shares)
         {
-            Totals = new FinalTotals(Duration(fields.RunMs), Duration(fields.MergeMs), fields.Loss),
+            Totals = new FinalTotals(Duration(fields.RunMs), Duration(fields.MergeMs), fields.Loss, factor),
             MissingShare = fields.MissingShare,
         };
     }

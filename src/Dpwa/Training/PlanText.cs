@@ -80,7 +80,7 @@ internal sealed class PlanText(WorkerContext context, Heartbeats heartbeats, Loo
     }
 
     /// <summary>Returns what has become of the recipe, for the summary; null if Dpwa has not changed it.</summary>
-    public string? DescribeRecipe(long[] stepsOfWorkers)
+    public string? DescribeRecipe(long[] stepsOfWorkers, double? meanFactor)
     {
         (int own, int recipe) = plan.Request?.Accumulation ?? default;
         bool isUnchanged = scaling.FinalFactor is null && own == recipe;
@@ -94,13 +94,13 @@ internal sealed class PlanText(WorkerContext context, Heartbeats heartbeats, Loo
             parts.Add($"accumulation {own} instead of {recipe}");
         else if (own > 1)
             parts.Add($"accumulation {own}");
-        parts.Add($"learning rate {DescribeUsedFactor()}");
+        parts.Add($"learning rate {DescribeUsedFactor(meanFactor)}");
         return string.Join("; ", parts);
     }
 
-    private string DescribeUsedFactor()
+    private string DescribeUsedFactor(double? meanFactor)
     {
-        if (scaling.MeanFactor is { } mean)
+        if (meanFactor is { } mean)
             return Invariant($"× {mean:0.0} on average");
         string last = Invariant($"× {scaling.FinalFactor ?? 1:0.##} at the end");
         return scaling.WeightsSites ? $"{last} in {context.Name}, for the size of its data set" : last;

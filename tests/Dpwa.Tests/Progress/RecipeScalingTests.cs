@@ -213,6 +213,19 @@ public sealed class RecipeScalingTests
         Assert.EndsWith("; lr × 2.2 on average", LastLines.Of(run.Training[0].Merged!.Summary).First().Text);
     }
 
+    [Fact]
+    public void All_workers_report_the_same_mean_although_one_has_missed_the_ramp()
+    {
+        using var run = new Team(2, Sparse) { Slope = _ => Downhill };
+        run.Start(..1).Until(0.5);
+        run.Start(1..).Training.RunLoops();
+
+        RunSummary[] summaries = [.. run.Training.Workers.Select(worker => worker.Merged!.Summary)];
+        Assert.NotEqual(run.Training[0].Dpwa.Worker.Loop.Scaling.MeanFactor, run.Training[1].Dpwa.Worker.Loop.Scaling.MeanFactor);
+        Assert.NotNull(Assert.Single(summaries.Select(summary => summary.MeanLearningRateFactor).Distinct()));
+        Assert.Single(summaries.Select(summary => summary.Recipe).Distinct());
+    }
+
     [Theory]
     [InlineData(OptimizerKind.Sgd, 2, 1.5, 0.5)]
     [InlineData(OptimizerKind.Adam, 2, 1.224745, 0.707107)]
