@@ -101,7 +101,8 @@ public sealed record WorkerShare(string Name, long Steps, long Samples, Contribu
     /// <remarks>
     /// With sparse gossip and other one-way methods, it counts ten steps, or more on a slow link, each time that the worker's unsent
     /// updates were lost: if it died, was restarted, copied a model, or was left out of the final mean. Without a plan, it also counts
-    /// the steps that were discarded or whose messages have not arrived. With a plan, those are repeated.
+    /// the steps that were discarded or whose messages have not arrived. With a plan, those are repeated. If the worker's upload was far
+    /// slower than its peers', it counts the share of its steps that sparse gossip has discarded for that reason.
     /// </remarks>
     public long MissingSteps { get; init; }
 

@@ -35,6 +35,7 @@ internal static class Summaries
             // With a plan, the steps of lost packets are repeated. Only the older updates that they carried stay missing.
             long lost = steps - ledger.Received[counter];
             long missing = ledger.Plan.Exists ? Math.Max(unsent, Math.Min(lost, method.UnsentSteps)) : lost + unsent;
+            missing += SlowUploads.LostSteps(entry, members.All);
             shares[entry.Id] = new FinalShare(verdict, Math.Clamp(missing, 0, steps));
         }
 

@@ -121,6 +121,9 @@ internal sealed class Heartbeats
             Publish(static self => self with { Heartbeat = self.Heartbeat + 1 });
     }
 
+    /// <inheritdoc cref="MembershipTable.CountUpload"/>
+    public void CountUpload(UploadCounts round) => _shared.Use(round, static (table, counts) => table.CountUpload(counts));
+
     /// <inheritdoc cref="MembershipTable.Processors"/>
     public void SetProcessors(Processors processors) => _shared.Edit(table => table.Processors = processors);
 

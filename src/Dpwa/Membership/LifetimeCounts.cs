@@ -111,6 +111,7 @@ internal sealed class LifetimeCounts(RpcEndpoint endpoint, SharedMembership shar
         FirstStepAge = entry.FirstStepAge,
         OwnSamples = entry.OwnSamples,
         BytesSent = entry.BytesSent,
+        Upload = entry.Upload,
 
         // Each resume adds one to the resets. For a worker that loses nothing by it, that one is subtracted in advance.
         Resets = HasNothingToLose(entry) ? entry.Resets - 1 : entry.Resets,

@@ -141,6 +141,8 @@ internal static class MembershipFormat
         if (entry.Processors != default)
             fields.Processors = ToSchema(entry.Processors);
         fields.BytesSent = Math.Min(entry.BytesSent, MaxCount);
+        if (entry.Upload != default)
+            fields.Upload = ToSchema(entry.Upload);
         fields.Resets = Math.Clamp(entry.Resets, -1, MaxResets);
         if (entry.Data != default)
             fields.Data = entry.Data.ToSchema();
@@ -175,6 +177,7 @@ internal static class MembershipFormat
             FirstStepAge = fields.HasFirstStepMs ? Duration(fields.FirstStepMs) : null,
             Processors = From(fields.Processors),
             BytesSent = Count(fields.BytesSent),
+            Upload = From(fields.Upload),
             Resets = fields.Resets,
             Data = DataHashes.From(fields.Data),
             DiscardedSamples = fields.OwnSamples > 0 ? Count(fields.DiscardedSamples) : 0,
@@ -191,6 +194,18 @@ internal static class MembershipFormat
         int count = Untrusted.Number(fields.CpuCount, Processors.MaxCpus);
         return new Processors(fields.Machine, fields.Gpus, fields.Cpus, count, Untrusted.Number(fields.CpuPercent, 100));
     }
+
+    private static Schema.UploadCounts ToSchema(UploadCounts upload) => new()
+    {
+        Steps = Math.Min(upload.Steps, MaxCount),
+        Bytes = Math.Min(upload.Bytes, MaxCount),
+        FullSteps = Math.Min(upload.FullSteps, MaxCount),
+        FullBudget = Math.Min(upload.FullBudget, MaxCount),
+    };
+
+    private static UploadCounts From(Schema.UploadCounts? fields) => fields is null
+        ? default
+        : new UploadCounts(Count(fields.Steps), Count(fields.Bytes), Count(fields.FullSteps), Count(fields.FullBudget));
 
     private static Schema.FinalModel ToSchema(FinalModel final)
     {

@@ -45,6 +45,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
         Samples = _before.Samples + _own.Samples,
         Time = _before.Time + _own.Time,
         FirstStepAge = _before.FirstStepAge ?? _own.FirstStepAge,
+        Upload = _before.Upload + _own.Upload,
         Processors = Processors,
     };
 
@@ -99,6 +100,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
                 Steps = steps - _own.Steps,
                 Samples = earlier,
                 Time = _before.Time,
+                Upload = _before.Upload,
                 FirstStepAge = _before.FirstStepAge,
             });
             return;
@@ -189,9 +191,16 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
     public long CountStep(long samples, TimeSpent time, TimeSpan age)
     {
         TimeSpent allSteps = _own.Time + time;
-        _own = new StepCounts(_own.Steps + 1, _own.Samples + samples, allSteps, FirstStepAge: age - allSteps.Total);
+        _own = new StepCounts(_own.Steps + 1, _own.Samples + samples, allSteps, FirstStepAge: age - allSteps.Total, _own.Upload);
         _stall.Stepped();
         return _own.Steps;
+    }
+
+    /// <summary>Counts a round of sparse gossip. The next heartbeat tells the peers.</summary>
+    public UploadCounts CountUpload(UploadCounts round)
+    {
+        _own = _own with { Upload = _own.Upload + round };
+        return _own.Upload;
     }
 
     /// <summary>Counts a running transfer as a sign of life, because it blocks the heartbeats on its connection.</summary>
@@ -395,7 +404,7 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
         // An entry that is not older than this process may already include its counts, which must not be added twice.
         if (old.Incarnation >= _self.Incarnation && _before != default)
             return;
-        _before = new StepCounts(old.Steps, old.Samples, old.Time, old.FirstStepAge);
+        _before = new StepCounts(old.Steps, old.Samples, old.Time, old.FirstStepAge, old.Upload);
         _sentBefore = Math.Max(_sentBefore, old.BytesSent);
         _self = _self with { Resets = Math.Max(_self.Resets, old.Resets + 1) };
     }
@@ -417,5 +426,5 @@ internal sealed class MembershipTable(WorkerEntry self, Func<long>? bytesSent = 
         (peer.Stage == RunStage.Saver || peer.Announced is not null, WithStatus(peer).IsLive, peer.HasJoined,
             -(int)peer.Stage, -peer.Rank, peer.Id);
 
-    private readonly record struct StepCounts(long Steps, long Samples, TimeSpent Time, TimeSpan? FirstStepAge);
+    private readonly record struct StepCounts(long Steps, long Samples, TimeSpent Time, TimeSpan? FirstStepAge, UploadCounts Upload);
 }

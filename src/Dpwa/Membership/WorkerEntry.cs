@@ -94,6 +94,8 @@ internal sealed record WorkerEntry(string Name, int Rank)
     /// <summary>The bytes that the worker's current process has sent in this run.</summary>
     public long BytesSent { get; init; }
 
+    public UploadCounts Upload { get; init; }
+
     public DataHashes Data { get; init; }
 
     /// <summary>The liveness of the worker. Only the entries of a <see cref="MembershipSnapshot"/> have it.</summary>

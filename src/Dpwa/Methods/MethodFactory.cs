@@ -82,7 +82,10 @@ internal static class MethodFactory
         LiveModel live = parts.Live;
         ledgers.Method = kind;
 
-        var publisher = new Publisher(context, ledgers, policies, live, parts.Contacts, new CopyPriority(parts.Server.Pinned));
+        var publisher = new Publisher(context, ledgers, policies, live, parts.Contacts, new CopyPriority(parts.Server.Pinned))
+        {
+            Uploaded = sharesAnchor ? parts.Heartbeats.CountUpload : null,
+        };
         var runner = new MethodRunner(context, replica, policies, publisher, method, sharesAnchor);
         var staging = new BlockStaging(context, policies, live, runner);
         var presence = new PeerPresence(context, parts.Heartbeats, ledgers, runner, sharesAnchor);

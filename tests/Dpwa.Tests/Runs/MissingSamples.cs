@@ -124,7 +124,10 @@ internal sealed class MissingSamples
         // Real updates fill a slow link, unlike those of these runs. Behind a relay, all workers share that link.
         int workers = _save.Summary.Workers.Count;
         int ofResidual = AssumedSteps * _run.Scenario.ExchangeEvery + workers * _run.Scenario.TransferSteps / 2;
-        return residuals * ofResidual + workers * ToleratedSteps;
+
+        // Real updates also pull a slow upload's backlog away, while those of these runs are too few for that.
+        int ofSlowUpload = _run.Scenario.HasSlowSaver ? _run.Workers.First(worker => worker.Rank == 0).StepTimes.Count : 0;
+        return residuals * ofResidual + workers * ToleratedSteps + ofSlowUpload;
     }
 
     private static double ShareIn(LogEntry line) => double.Parse(line["Percent"]!, CultureInfo.InvariantCulture) / 100;

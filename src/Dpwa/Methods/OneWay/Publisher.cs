@@ -1,4 +1,5 @@
 using Dpwa.Execution;
+using Dpwa.Membership;
 using Dpwa.Peers;
 using Dpwa.Policies;
 using Dpwa.Progress;
@@ -41,6 +42,7 @@ internal sealed class Publisher(
     private int _overhead = Frame.HeaderSize;
     private long _stepOfLastRound;
     private long _bytesInRound;
+    private long _messageBytesBeforeRound;
     private double? _budgetOfRound;
     private int _fullRoundsAhead;
     private INeighbors? _sentTo;
@@ -71,6 +73,9 @@ internal sealed class Publisher(
 
     /// <summary>Whether most rounds have used more than half of their budget, so that the links limit what is published.</summary>
     public bool FillsLinks => _fullRoundsAhead > 0;
+
+    /// <summary>Called after each round that its peers could receive.</summary>
+    public Action<UploadCounts>? Uploaded { get; init; }
 
     /// <summary>Called with each message, for tests.</summary>
     public Action<ReadOnlySpan<byte>>? Appended { get; set; }
@@ -153,6 +158,7 @@ internal sealed class Publisher(
     /// <summary>Ends a round of visits. Without a message, it still sends the ledger, which peers need to divide the samples.</summary>
     public void EndRound()
     {
+        UploadCounts upload = default;
         lock (_lock)
         {
             if (_toAll.Length == 0 && _drawnPeer is null)
@@ -166,11 +172,23 @@ internal sealed class Publisher(
             }
 
             if (_budgetOfRound is { } budget)
-                _fullRoundsAhead += _bytesInRound > budget / 2 ? 1 : -1;
+            {
+                bool isFull = _bytesInRound > budget / 2;
+                _fullRoundsAhead += isFull ? 1 : -1;
+                upload = new UploadCounts(StepsInRound, MessageBytes - _messageBytesBeforeRound);
+                if (isFull)
+                    upload = upload with { FullSteps = upload.Steps, FullBudget = (long)budget };
+            }
+
             _budgetOfRound = null;
             _stepOfLastRound = ledgers.Step;
             _bytesInRound = 0;
+            _messageBytesBeforeRound = MessageBytes;
         }
+
+        // An outage says nothing about the link's speed.
+        if (upload.Steps > 0 && Workers > 1 && Neighbors is { IsStalled: false })
+            Uploaded?.Invoke(upload);
     }
 
     /// <summary>Sends only the ledger. That packet stands for no steps, because updates that were held back are not in it.</summary>
