@@ -2,7 +2,6 @@ using System.CommandLine;
 using System.CommandLine.Parsing;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Remote;
-using Dpwa.Cli.Run;
 using Dpwa.Configuration;
 using Dpwa.Hosting;
 using Dpwa.Ranks;

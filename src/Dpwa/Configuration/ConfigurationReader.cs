@@ -70,7 +70,10 @@ internal static partial class ConfigurationReader
         if (document is YamlScalar { Text: null })
             return [];
         if (document is not YamlList list)
-            throw ErrorList.Fatal(document.Location, $"write each setting as 'key: value', with a space after the colon, not as {document}");
+        {
+            throw ErrorList.Fatal(
+                document.Location, $"write each setting as 'key: value', with a space after the colon, not as {document}");
+        }
 
         List<YamlEntry> entries = [];
         foreach (YamlValue item in list.Items)
