@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
-using Dpwa.Hosting;
 
 namespace Dpwa.Native;
 
@@ -83,13 +82,6 @@ internal static unsafe partial class Exports
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_free_merge")]
     public static void FreeMerge(long merge) => Merges.TryRemove(merge, out _);
-
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_begin_program")]
-    public static Status BeginProgram(byte* commandLine, int* mustTrain) =>
-        Call(() => At(mustTrain) = LaunchedProgram.OfThisProcess?.Begin(Texts.Read(commandLine) ?? "") is false ? 0 : 1);
-
-    [UnmanagedCallersOnly(EntryPoint = "dpwa_program_succeeded")]
-    public static Status ProgramSucceeded() => Call(static () => LaunchedProgram.OfThisProcess?.Succeed());
 
     private static MergeResult MergeOf(long number) =>
         Merges.GetValueOrDefault(number) ?? throw new InvalidOperationException("There is no such merge, or it has been freed.");

@@ -31,6 +31,7 @@ internal static class JsonTexts
         ["has_stale_averages"] = result.HasStaleAverages,
         ["needs_live_model"] = result.NeedsLiveModel(),
         ["summary"] = Of(result.Summary),
+        ["has_missed_end"] = result.HasMissedEnd,
     }.ToJsonString();
 
     private static JsonObject Of(RunSummary summary) => new()

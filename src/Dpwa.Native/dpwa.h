@@ -578,7 +578,8 @@ int32_t dpwa_final_merge(int64_t worker, double wait, int32_t is_leaving, int64_
  * "missing" lists the workers that are not in it, "saves" is true in the one worker that saves the model,
  * "has_final_model" is false in a worker that has kept its own weights, "has_stale_averages" is true if its moving averages
  * must make up for a pause, "needs_live_model" is true if dpwa_keep_final_model has work to do,
- * and "summary" has the statistics of the run, with a readable report in "text". */
+ * and "summary" has the statistics of the run, with a readable report in "text". If "has_missed_end" is true, the run has
+ * ended without this worker, whose model may be untrained: close the worker, and exit with 0. */
 int32_t dpwa_merge_result(int64_t merge, const char **json);
 
 /* Begins a save of the final model. Every worker makes the same saves, which are told apart by the file name in path.
@@ -621,14 +622,6 @@ int32_t dpwa_confirm_save(int64_t merge, const char *path, const char *written, 
 
 /* Tells the other workers that the write has failed, so that the next one takes over. */
 int32_t dpwa_fail_save(int64_t merge);
-
-/* Call these two if a command of dpwa run may start several programs in turn. Without dpwa run, they do nothing.
- * Before the first dpwa_open, pass the program's arguments, or NULL if it must never be skipped. If must_train is 0, the command has
- * been restarted and is past this program, which must exit with 0. It fails while another program of the command is running. */
-int32_t dpwa_begin_program(const char *command_line, int32_t *must_train);
-
-/* Call it just before the program exits with 0. Otherwise, the next program counts as a retry, and rejoins the same training. */
-int32_t dpwa_program_succeeded(void);
 
 /* Frees the result of a merge. */
 void dpwa_free_merge(int64_t merge);

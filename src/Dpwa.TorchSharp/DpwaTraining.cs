@@ -302,6 +302,9 @@ public abstract partial class DpwaTraining : IDisposable
     /// </remarks>
     /// <param name="cancellationToken">Makes this worker leave. The default is the token of <c>Join</c>.</param>
     /// <returns>The result of the final merge, with which you save the model. Further calls return the same result.</returns>
+    /// <exception cref="DpwaJoinException">
+    /// The run has ended without this worker. Usually, the loop throws this first. If you do not catch it, the process exits with 0.
+    /// </exception>
     public MergeResult Finish(CancellationToken cancellationToken = default)
     {
         EnsureStarted();

@@ -89,6 +89,7 @@ public sealed class DpwaCutOffException : DpwaException
 /// <summary>
 /// The exception that is thrown when a process gets no rank in the run of a token: the run is unreachable, is full or has ended.
 /// A step throws it if another machine has taken over the rank, or <c>dpwa stop --all</c> has stopped the process.
+/// The final merge throws it if the run has ended without this worker, so that the program does not go on with an untrained model.
 /// </summary>
 public sealed class DpwaJoinException : DpwaException
 {
@@ -100,4 +101,9 @@ public sealed class DpwaJoinException : DpwaException
 
     internal static DpwaJoinException StoppedBy(string user) =>
         new($"{user} has stopped all machines with 'dpwa stop --all'.", hasRunEnded: true);
+
+    internal static DpwaJoinException MissedEnd() => new(
+        "The run has ended without this worker, which lacks the final model, and so skips the rest of its program. To run code "
+            + "of your own in this case, catch DpwaJoinException.",
+        hasRunEnded: true);
 }

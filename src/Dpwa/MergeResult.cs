@@ -93,6 +93,9 @@ public sealed class MergeResult
     /// <summary>Without a final model: 0 if this worker has chosen to leave or has come too late, and 1 if it has failed.</summary>
     internal int ExitCode { get; init; }
 
+    /// <summary>Whether the run has ended without this worker, whose model may be untrained. Its program must not go on.</summary>
+    internal bool HasMissedEnd { get; set; }
+
     /// <summary>Whether the run went on while this worker paused, and the method has not merged its moving averages.</summary>
     internal bool HasStaleAverages { get; init; }
 

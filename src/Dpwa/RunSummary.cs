@@ -26,7 +26,7 @@ public enum RunOutcome
     /// <summary>This worker left without the final model, and the other workers continue.</summary>
     Left,
 
-    /// <summary>The other workers ended the run while this worker was disconnected or not running.</summary>
+    /// <summary>The other workers ended the run while this one was away. The final merge throws instead, unless it was canceled.</summary>
     AlreadyEnded,
 }
 

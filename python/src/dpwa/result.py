@@ -98,7 +98,8 @@ class RunSummary:
     - ``"incomplete"``: All remaining workers finished early, or a worker with its own dataset
       failed.
     - ``"left"``: This worker left without the final model, and the others continue.
-    - ``"already_ended"``: The others ended the run while this worker was away.
+    - ``"already_ended"``: The others ended the run while this worker was away. Only a worker
+      that is leaving gets this result, and any other exits.
 
     Attributes:
         outcome: How the run ended; see above.

@@ -8,6 +8,7 @@ from typing import Any, SupportsFloat, TypeVar
 
 from ._native.abi import COUNTED, DIVIDED, EPOCHS, STEPS
 from ._native.library import create_plan
+from ._process import program
 from ._worker.core import WorkerCore
 from .result import MergeResult, UpdateResult
 
@@ -198,6 +199,9 @@ class Worker:
         that is silent, as in a network outage, it waits up to ``outage_timeout_ms``. Save the model
         before you close the worker.
 
+        If the run has ended without this worker, the process exits with 0, so that the rest of the
+        program does not save an untrained model.
+
         Args:
             wait: The maximum time to wait for other workers, in seconds. Default: ten minutes if
                 the run is complete or was stopped, and no limit if it is incomplete. If the run has
@@ -212,10 +216,14 @@ class Worker:
         Raises:
             ValueError: If ``wait`` is negative or not finite.
             RuntimeError: If this worker has lost its only route to peers that may still be running.
-                The message names the checkpoint with its model.
+                The message names the checkpoint with its model. It is also raised in place of the
+                exit above, in a notebook, or in a thread without ``dpwa run``.
         """
         merge = self._core.final_merge(wait, leaving)
         state = merge.local.read()
+        if state.has_missed_end:
+            self._core.close()
+            program.skip_rest()
         result = MergeResult(state.merged, state.missing)
         result.core = merge
         return result

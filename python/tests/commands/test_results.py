@@ -42,6 +42,18 @@ def save(name):
 exec(sys.argv[1])
 """
 
+# It saves without Dpwa, and without a guard.
+SAVES_IN_ANY_CASE = """
+import torch, dpwa
+net = torch.nn.Linear(1, 1)
+optimizer = torch.optim.SGD(net.parameters(), 0.1)
+try:
+    for _ in dpwa.join(net, optimizer, torch.utils.data.DataLoader([1.0] * 100), epochs=1):
+        optimizer.step()
+finally:
+    torch.save(net.state_dict(), "model.pt")
+"""
+
 # Its first training resumes from a checkpoint, and its second hangs halfway.
 TWO_STAGES = """
 import os, time, torch, dpwa
@@ -203,8 +215,8 @@ def test_a_run_that_has_hardly_begun_starts_over(run):
 
 def test_a_machine_forgets_a_deleted_run_even_if_another_has_begun_the_new_one(run):
     relay = run.relay("--keep", "runs")
-    script = """train 'save("first.pt")' A && train 'save("second.pt")' B"""
-    run.interrupt(run.join(script, "--run", "x", HANG_B=0.5))
+    script = """train 'save("model.pt")' A"""
+    run.interrupt(run.join(script, "--run", "x", HANG_A=0.5))
     relay.terminate()  # it may be about to write the run's files
     relay.wait(TIMEOUT)
     shutil.rmtree("relay/runs/x")
@@ -212,5 +224,50 @@ def test_a_machine_forgets_a_deleted_run_even_if_another_has_begun_the_new_one(r
     run.interrupt(run.join(script, "--run", "x", machine="two", HANG_A=0), "two")
 
     log = run.assert_exit(0, run.join(script, "--run", "x"))
-    assert re.search("This machine runs.*trains save..first.*trains save..second", log)
-    assert sorted(one.name for one in Path("one").glob("[fs]*.pt")) == ["first.pt", "second.pt"]
+    assert re.search("This machine runs.*trains save", log)
+    assert Path("one/model.pt").exists()
+
+
+@pytest.mark.slow
+def test_a_loop_of_commands_waits_for_a_saver_that_is_still_busy_with_the_previous_run(run):
+    run.relay("--keep", "runs")
+    waits = 'exec("while not os.path.exists(\\"../go\\"): time.sleep(0.05)")'
+    script = f"train 'loader.finish(); dpwa.is_main_process() and {waits}' A"
+    loads = "echo loads; until [ -e ../loaded ]; do sleep 0.1; done; "
+    other = run.join(loads + script, "--run", "first", machine="two")
+    run.await_line("two", "loads")
+    saver = run.join(script, "--run", "first")
+    run.await_line("one", "trains")
+    Path("loaded").touch()
+    run.assert_exit(0, other, "two")
+
+    second = run.join("train 'fill(2.0); loader.finish()' A", "--run", "second", machine="two")
+    run.await_line("two", "Waiting until the other machines have finished the run 'first'")
+    Path("go").touch()
+
+    run.assert_exit(0, saver)
+    assert "trains fill" in run.assert_exit(0, second, "two")
+
+
+def test_a_worker_that_is_still_loading_at_the_end_skips_the_rest_of_its_program(run):
+    run.relay("--keep", "runs")
+    Path("late.py").write_text(SAVES_IN_ANY_CASE)
+    loads = "echo loads; until [ -e ../loaded ]; do sleep 0.1; done"
+    late = run.join(f"{loads}; {sys.executable} ../late.py", machine="late")
+    run.await_line("late", "loads")
+    run.assert_exit(0, run.join(f"{sys.executable} ../late.py"))
+    Path("loaded").touch()
+
+    assert "skips the rest of its program" in run.assert_exit(0, late, "late")
+    assert (Path("one/model.pt").exists(), Path("late/model.pt").exists()) == (True, False)
+
+
+def test_pull_gives_the_model_to_only_one_program(run):
+    run.relay("--keep", "runs")
+    run.assert_exit(0, run.join("""train 'save("model.pt")' A"""))
+    saves = (f"""{sys.executable} ../train.py 'save("{name}.pt")' A""" for name in "ab")
+
+    pull = run.start("home", "pull", run.token, "--", "sh", "-c", "; ".join(saves))
+
+    run.assert_exit(1, pull, "home")
+    assert [one.name for one in Path("home").glob("*.pt")] == ["a.pt"]

@@ -1,7 +1,4 @@
-"""Scripts with several stages, in one program or in several.
-
-LaunchedProgramTests.cs and SeveralProgramsTests.cs test how the trainings are numbered.
-"""
+"""Programs with several stages, and commands that would train in several programs."""
 
 import json
 import sys
@@ -10,7 +7,6 @@ import pytest
 
 from tests.support.paths import PROGRAMS
 from tests.support.skips import needs
-from tests.support.waiting import TIMEOUT
 
 STAGES = str(PROGRAMS / "stages.py")
 
@@ -30,7 +26,7 @@ if __name__ == "__main__":
     exec(sys.argv[1])
 """
 
-RETRY = "counts as its retry"
+REFUSAL = "another program or process of the same 'dpwa run'"
 
 
 def launch(workspace, workers, *command):
@@ -99,54 +95,29 @@ class TestOneProgram:
         assert writes_of_first_stage(tmp_path, "w2") == []
 
 
-def run_script(workspace, script, *options):
+def run_script(workspace, script):
     (workspace.folder / "program.py").write_text(PROGRAM)
     run = f'run() {{ "{sys.executable}" program.py "$1"; }}'
-    return launch(workspace, 1, *options, "--", "sh", "-c", f"{run}; {script}")
+    return workspace.dpwa_run("--workers", "1", "--", "sh", "-c", f"{run}; {script}")
 
 
 class TestSeveralPrograms:
-    @pytest.mark.slow
-    @pytest.mark.parametrize(
-        ("end", "retries"), [("pass", 0), ("sys.exit(0)", 0), ("sys.exit(3)", 1), ("1 / 0", 1)]
-    )
-    def test_only_a_program_that_has_failed_is_retried(self, workspace, end, retries):
-        output = run_script(workspace, f"run 'train(); {end}'; run 'train()'")
-        assert output.count(RETRY) == retries, output
+    def test_programs_that_do_not_train_may_surround_one_that_trains_twice(self, workspace):
+        run = run_script(workspace, "run pass && run 'train(); train()' && run 'print(6 * 7)'")
 
-    def test_a_failure_that_main_returns_to_sys_exit_is_retried(self, workspace):
-        output = run_script(workspace, "run 'sys.exit([train(), 3][1])'; run 'train()'")
+        assert (run.returncode, run.stdout.count("has trained")) == (0, 2), run.stdout
+        assert " 42\n" in run.stdout
 
-        assert output.count(RETRY) == 1, output
+    def test_a_retry_within_the_command_is_refused_without_a_traceback(self, workspace):
+        run = run_script(workspace, "run 'train(); raise SystemExit(1)' || run 'train()'")
 
-    def test_children_of_multiprocessing_succeed_too(self, workspace):
-        child = "child = __import__('multiprocessing').Process(target=train)"
-        output = run_script(workspace, f'run "{child}; child.start(); child.join()"; run "train()"')
+        assert (run.returncode, run.stdout.count("has trained")) == (1, 1), run.stdout
+        assert REFUSAL in run.stdout
+        assert "Traceback" not in run.stdout
 
-        assert (output.count("has trained"), output.count(RETRY)) == (2, 0), output
+    def test_only_one_child_process_may_train_even_if_its_parent_ignores_the_error(self, workspace):
+        child = "child = __import__('multiprocessing').Process(target=train); child.start()"
+        run = run_script(workspace, f'run "{child}; child.join(); {child}; child.join()"')
 
-    @pytest.mark.slow
-    def test_a_restarted_command_skips_the_program_that_has_succeeded(self, workspace):
-        crash = "DpwaNumpyAdapter({'w': numpy.ones(1, 'f')}); assert os.environ['DPWA_RESTART_COUNT'] != '0'"
-        output = run_script(workspace, f'run "train()" && run "{crash}"', "--restart", "on-failure")
-
-        assert (output.count("has trained"), output.count("exits without")) == (1, 1)
-
-
-class TestTwoMachines:
-    @pytest.mark.slow
-    def test_a_machine_that_lacks_the_previous_programs_model_is_told_why(self, machines, tmp_path):
-        (tmp_path / "program.py").write_text(PROGRAM)
-        token = machines.new_token()
-        machines.start("relay", "relay", token)
-        machines.await_line("relay", "listens")
-        run = f'"{sys.executable}" ../program.py'
-        save = "train().save('model', lambda path: open(path, 'w').close())"
-        script = f'{run} "{save}" && cat model'
-        command = "run", "--no-pin", "--wait", "60", "--join", token, "--", "sh", "-c", script
-
-        processes = {name: machines.start(name, *command) for name in ("one", "two")}
-
-        codes = {process.wait(TIMEOUT): name for name, process in processes.items()}
-        assert sorted(codes) == [0, 1]
-        machines.await_line(codes[1], "save it to a folder that all machines share")
+        assert (run.returncode, run.stdout.count("has trained")) == (1, 1), run.stdout
+        assert "Give each program that trains its own 'dpwa run'" in run.stdout

@@ -1,6 +1,7 @@
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Configuration;
+using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Microsoft.Extensions.Logging;
 using static Dpwa.Monitoring.MessageLine;
@@ -40,7 +41,7 @@ internal static class LaunchMessages
         WorkerOutcome.Succeeded => "finished",
         WorkerOutcome.Stopped => "stopped",
         WorkerOutcome.Killed => "killed",
-        WorkerOutcome.RanTwoPrograms => "failed: it ran two programs at once",
+        WorkerOutcome.RanTwoPrograms => "failed: a second program wanted to train",
         WorkerOutcome.Rejected => "failed: the run has rejected it",
         WorkerOutcome.NeverJoined => "failed: it never joined the run",
         _ => $"failed: {ExitCode.Describe(exitCode)}",
@@ -80,12 +81,8 @@ internal static class LaunchMessages
             lines.Add(Error(failed.IsModelSaved ? FailedAfterSave : FailedBeforeSave));
         if (results.FirstOrDefault(result => result.Outcome is WorkerOutcome.NeverJoined) is { } alone)
             lines.AddRange(Lines(LogLevel.Error, NeverJoined(alone)));
-        if (results.Select(result => result.FailedAfterRemoteSaver).FirstOrDefault(name => name is not null) is { } saver)
-        {
-            lines.Add(Error($"The command has failed after a program whose model only {saver} has saved, on its own machine. If the next "
-                + "program loads that model, save it to a folder that all machines share."));
-        }
-
+        if (results.FirstOrDefault(result => result.Outcome is WorkerOutcome.RanTwoPrograms) is { } refused)
+            lines.AddRange(Lines(LogLevel.Error, $"Only the first program has trained. {LaunchedProgram.Remedy(refused.HasToken)}"));
         return lines;
     }
 

@@ -102,7 +102,8 @@ internal sealed class LaunchSupervisor(
             RunId = directory.Record.RunId,
             Record = directory.Record.ToJson(),
             Reports = directory.Record.Reports,
-            Histories = OpenHistories(),
+            Memories = OpenMemories(),
+            HasToken = joined is not null,
             KeptRun = joined?.Saved.Record.RunIds is [var id, ..] ? $"{(uint)id:x8}" : null,
         };
 
@@ -113,14 +114,14 @@ internal sealed class LaunchSupervisor(
         }
     }
 
-    /// <summary>With a token, the next launch on this machine restarts the same command, so the histories outlast this one.</summary>
-    private StateStore? OpenHistories()
+    /// <summary>With a token, the next launch on this machine restarts the same command, so the memories outlast this one.</summary>
+    private StateStore? OpenMemories()
     {
         const string folder = "histories";
         if (joined is null) return directory.Record.Reports?.Child(folder);
-        StateStore histories = new StateStore(joined.Saved.Folder).Child(folder);
-        if (joined.EarlierStarts == 0) histories.DeleteAll();
-        return histories;
+        StateStore memories = new StateStore(joined.Saved.Folder).Child(folder);
+        if (joined.EarlierStarts == 0) memories.DeleteAll();
+        return memories;
     }
 
     private void Detach(LaunchPlan plan, bool continuesRun)

@@ -66,6 +66,9 @@ internal sealed class EndProtocol(
 
     public FinalModel? Result => Announcement?.Announced;
 
+    /// <summary>Whether this worker has accepted a final model that is clearly ahead of its own, and could not download it.</summary>
+    public bool IsLeftBehind { get; private set; }
+
     /// <summary>The peers because of which this worker has given up; empty if it has not.</summary>
     public string[] CutOffFrom { get; private set; } = [];
 
@@ -228,6 +231,7 @@ internal sealed class EndProtocol(
                 if (!MayEndWithOwnWeights(announcement))
                     return false;
                 context.Log.FinalModelNotDelivered();
+                IsLeftBehind = IsBehind(final);
             }
         }
 
@@ -246,7 +250,11 @@ internal sealed class EndProtocol(
             return true;
         if (final.Shares.GetValueOrDefault(context.Id).Contribution is Contribution.Outlier or Contribution.Silent)
             return true;
+        return IsBehind(final);
+    }
 
+    private bool IsBehind(FinalModel final)
+    {
         // A model that has reached the end of the plan is behind only by the packets that its slow link has missed.
         // It is kept, because the saver would have to stay for a download over that same link.
         Ledger ledger = Ledger;

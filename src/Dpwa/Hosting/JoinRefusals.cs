@@ -80,9 +80,9 @@ internal sealed class JoinRefusals(
         RunId own = heartbeats.Id;
         if (own.Precedes(new RunId { Number = latest }) && !handover.Experiment.HasCheckpoint)
         {
-            throw Refused($"the run has reached training {latest} of its command, but this process is at training {own.Number}, which has "
+            throw Refused($"the run has reached training {latest} of its program, but this process is at training {own.Number}, which has "
                 + "ended and would be repeated. To continue, let the program resume from its checkpoints. To train anew, start another "
-                + "run; with a token, add --run NAME");
+                + "run; with a token, add --run NAME. If a relay keeps this one, 'dpwa pull' gets its weights");
         }
 
         handover.LatestTraining = 0;
@@ -116,7 +116,7 @@ internal sealed class JoinRefusals(
     /// <summary>Returns true if the run had made progress before this command was restarted, and neither it nor a peer has that.</summary>
     private bool WouldBeginAgain()
     {
-        if (Start.Program?.HadAdvanced(heartbeats.Id.Number) is not true || ledgers.ContainedSteps > 0 || HasPeerWithSteps)
+        if (Start.Memory?.HadAdvanced(heartbeats.Id.Number) is not true || ledgers.ContainedSteps > 0 || HasPeerWithSteps)
             return false;
 
         // A worker whose run has ended without it takes no step anyway.

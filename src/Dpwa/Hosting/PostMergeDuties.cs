@@ -56,6 +56,7 @@ internal sealed class PostMergeDuties
         Saving?.Confirmed += Settle;
         Saving?.Failed += RescueUnsavedModel;
         Summarize(endedBy);
+        Result.HasMissedEnd = HasMissedEnd();
     }
 
     public MergeResult Result { get; }
@@ -112,7 +113,6 @@ internal sealed class PostMergeDuties
     {
         RunSummary summary = Result.Summary;
         bool launcherPrints = TryTellLauncher();
-        TellProgram();
         _report.Log(summary, launcherPrints, isSaver: Result.Saves);
         if (summary.IsSuspended && _start.Shard.WorldSize > 1)
             _watch.MarkSuspended(Saving!.Saver.Worker);
@@ -195,8 +195,19 @@ internal sealed class PostMergeDuties
         _context.Options.HeldRank?.Report(null);
         Offer.Withdraw();
         _watch.UnmarkSuspended();
-        _start.Program?.BeginTraining(EndsRun ? _heartbeats.Id.NextNumber : _heartbeats.Id.Number);
+        _start.Memory?.BeginTraining(EndsRun ? _heartbeats.Id.NextNumber : _heartbeats.Id.Number);
         _isSuperseded = true;
+    }
+
+    private bool HasMissedEnd()
+    {
+        // A worker that was told to leave does not expect the final model, and its program has to shut down in order.
+        if (End.Request.IsLeaving)
+            return false;
+
+        // If the saver exits before a late worker has its model, that worker merges alone.
+        bool hasMergedNothing = Result.Summary is { Outcome: RunOutcome.Incomplete, HasLostFinalModel: true, SamplesRead: 0 };
+        return Result.Summary.Outcome == RunOutcome.AlreadyEnded || End.IsLeftBehind || hasMergedNothing;
     }
 
     private bool MayShutDown()
@@ -277,23 +288,12 @@ internal sealed class PostMergeDuties
             _context.Log.RescuesUnsavedModel(path);
     }
 
-    /// <summary>Lets the command's next program begin another training, unless this worker has only left, as after a preemption.</summary>
-    private void TellProgram()
-    {
-        RunSummary summary = Result.Summary;
-        if (!EndsRun || (End.Request.IsLeaving && !summary.IsFinal))
-            return;
-        bool isSaverRemote = _start.Launcher?.IsElsewhere(summary.SavedBy) is true;
-        _start.Program?.EndTraining(_heartbeats.Id.NextNumber, isSaverRemote ? summary.SavedBy : null);
-    }
-
     /// <summary>Tells the launcher how the saving stands, and leaves a marker so that absent workers do not train again.</summary>
     private void Settle()
     {
         if (_isSuperseded)
             return;
         TryTellLauncher();
-        TellProgram();
         if (!Result.CompletesRun)
             return;
 

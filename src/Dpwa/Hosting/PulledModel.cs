@@ -21,8 +21,8 @@ internal sealed class PulledModel(StateStore folder)
     /// <summary>Whether a program has got the model.</summary>
     public bool WasLoaded => folder.Has(LoadedEntry);
 
-    /// <summary>Whether this process has ended a training. The model is that of a program's only one.</summary>
-    public bool HasEnded { get; set; }
+    /// <summary>Whether this process, or an earlier program of the command, has had the model. It belongs to one training only.</summary>
+    public bool HasEnded { get; set; } = folder.Has(LoadedEntry);
 
     /// <summary>Returns the options of a worker that reaches nobody, whichever configuration its program has loaded.</summary>
     public static DpwaOptions Isolate(DpwaOptions options, string name) => options with

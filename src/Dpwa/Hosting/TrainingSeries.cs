@@ -3,7 +3,6 @@ using System.Runtime.CompilerServices;
 using Dpwa.Configuration;
 using Dpwa.Join;
 using Dpwa.Membership;
-using Dpwa.Monitoring;
 using Dpwa.Storage;
 using Dpwa.Training;
 
@@ -44,8 +43,8 @@ internal sealed record WorkerStart
     /// <summary>The <see cref="WorkerReports"/> that <c>dpwa run</c> reads, or null.</summary>
     public StateStore? Launcher { get; init; }
 
-    /// <summary>This process, if the worker is the one that <c>dpwa run</c> has started; otherwise, null.</summary>
-    public LaunchedProgram? Program { get; init; }
+    /// <summary>What earlier starts have reached, if the worker is the one that <c>dpwa run</c> has started; otherwise, null.</summary>
+    public RestartMemory? Memory { get; init; }
 
     /// <summary>The folder for the checkpoint of a worker that is cut off; null to write none.</summary>
     public string? RescueFolder { get; init; }
@@ -63,7 +62,7 @@ internal sealed record WorkerStart
 /// <summary>
 /// Remembers how the earlier runs of this process ended. After a final merge, the next connection starts a new run, such as
 /// the next fold of a cross-validation, even if peers are still in the previous one. Without a final merge, as after an
-/// exception, it rejoins the previous run. Under <c>dpwa run</c>, the numbers continue those of the command's earlier programs.
+/// exception, it rejoins the previous run.
 /// </summary>
 /// <param name="isRestarted">Whether a launcher has restarted the process.</param>
 /// <param name="store">Returns the <see cref="WorkerStart.Store"/>.</param>
@@ -111,12 +110,11 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
         if (Pulled is not null)
             return isolated with { Pulled = Pulled, StartsRun = true };
 
-        LaunchedProgram? program = ProgramOf(options, self);
-        program?.BeginOrExit(WorkerLog.Of(options));
-        WorkerStart next = _next.GetValueOrDefault(Key(options, self)) ?? First(options, program);
-        next = next with { Shard = shard, Store = store?.Invoke(options), RescueFolder = RescueFolder, Program = program };
+        RestartMemory? memory = ProgramOf(options, self)?.Claim(options.HasToken);
+        WorkerStart next = _next.GetValueOrDefault(Key(options, self)) ?? First(options);
+        next = next with { Shard = shard, Store = store?.Invoke(options), RescueFolder = RescueFolder, Memory = memory };
         next = next with { StartsRun = StartsRun(shard), LastRescueFile = _rescueFiles.GetOrAdd(Key(options, self), _ => new()) };
-        program?.BeginTraining(next.RunNumber);
+        memory?.BeginTraining(next.RunNumber);
 
         // Simulated workers have a series of their own, and neither a machine nor a launcher.
         if (this != OfThisProcess)
@@ -151,18 +149,12 @@ internal sealed class TrainingSeries(bool isRestarted = false, Func<DpwaOptions,
         return isLaunchedWorker ? program : null;
     }
 
-    private WorkerStart First(DpwaOptions options, LaunchedProgram? program)
+    private WorkerStart First(DpwaOptions options) => new()
     {
-        byte number = program?.FirstNumber ?? 1;
-        return new WorkerStart
-        {
-            RunNumber = number,
-
-            // A token belongs to one run, so a machine that arrives at its very end does not begin another one.
-            IsReturning = isRestarted || options.HasToken || program is { IsRetry: true },
-            Uptime = number == 1 ? UptimeAt(options.TimeProvider.GetUtcNow()) : TimeSpan.Zero,
-        };
-    }
+        // A token belongs to one run, so a machine that arrives at its very end does not begin another one.
+        IsReturning = isRestarted || options.HasToken,
+        Uptime = UptimeAt(options.TimeProvider.GetUtcNow()),
+    };
 
     private TimeSpan UptimeAt(DateTimeOffset now)
     {

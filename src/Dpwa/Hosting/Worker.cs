@@ -320,7 +320,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         _runtime.CountSend();
         Steps.BeginStep(loss);
         IsInStep = true;
-        _parts.Start.Program?.NoteProgress(_parts.Heartbeats.Id.Number, View.Progress ?? 0);
+        _parts.Start.Memory?.NoteProgress(_parts.Heartbeats.Id.Number, View.Progress ?? 0);
         return true;
     }
 
@@ -344,6 +344,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         MergeResult? result = null;
         while (result is null)
             result = Merge(timeout, StopSignal.LimitFor(ct), isLeaving: StopSignal.Cancels(ct));
+        ThrowIfEndWasMissed();
         result.Cancellation = ct;
         return result;
     }
@@ -503,8 +504,19 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     /// <summary>Waits for the peers that need the last run's final model. Training never waits for the relay.</summary>
     private void LeaveEndedRun()
     {
+        ThrowIfEndWasMissed();
         Ended?.Offer.Withdraw();
         TryLinger(Timeout.InfiniteTimeSpan);
+    }
+
+    /// <summary>It throws in later calls too, because a <c>finally</c> block could otherwise merge alone and save.</summary>
+    private void ThrowIfEndWasMissed()
+    {
+        if (Ended is not { Result.HasMissedEnd: true })
+            return;
+        var ended = DpwaJoinException.MissedEnd();
+        UncaughtErrors.ExitQuietlyOn(ended);
+        throw ended;
     }
 
     private async ValueTask CloseAsync(WaitUntil wait, WaitForTask finish)

@@ -37,7 +37,7 @@ internal sealed class WorkerParts
         Tasks = new(endpoint, waiter);
         Handover = new(endpoint, transport: endpoint, Heartbeats, Ledgers, () => Sessions.Current.Data)
         {
-            LatestTraining = start.Program?.LatestBeforeRestart ?? 0,
+            LatestTraining = start.Memory?.LatestBeforeRestart ?? 0,
         };
         Rejections = new(endpoint, transport: endpoint, Heartbeats, Ledgers);
         Loop = new(endpoint, Heartbeats, Ledgers, start.Shard) { Processors = start.Processors };
@@ -110,7 +110,6 @@ internal sealed class WorkerParts
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Preparing);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Ended);
         Start.Launcher?.Unmark(Endpoint.Name, WorkerMark.Saves);
-        Start.Program?.WarnOfPredecessor(Endpoint.Log);
         Endpoint.Options.HeldRank?.Report(null);
     }
 

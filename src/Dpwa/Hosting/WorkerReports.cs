@@ -14,6 +14,9 @@ internal enum WorkerMark
     /// <summary>The program has created a worker.</summary>
     Joined,
 
+    /// <summary>The present start of the command has its one <see cref="LaunchedProgram"/> that trains.</summary>
+    HasProgram,
+
     /// <summary>The worker has the final model of its program's latest run, which was stopped, is suspended or has no work left.</summary>
     Ended,
 
@@ -29,7 +32,7 @@ internal enum WorkerMark
     /// <summary>The worker has lost its route before the final merge. A restart would make it finish alone.</summary>
     CutOff,
 
-    /// <summary>A program was refused, because another of the same command was running. A shell may hide that failure.</summary>
+    /// <summary>A second program of the command wanted to train, and was refused. A shell may hide that failure.</summary>
     RanTwoPrograms,
 
     /// <summary>The relay keeps a model of the run. The launcher sets it.</summary>
@@ -73,6 +76,20 @@ internal static class WorkerReports
     /// <summary>Sets a mark of a worker, if the folder can be written.</summary>
     public static void Mark(this StateStore reports, string worker, WorkerMark mark) => reports.TryWrite(NameOf(worker, mark), "");
 
+    /// <summary>Sets a mark. Returns false if it was set already, even at the same moment by another process.</summary>
+    public static bool TryMarkFirst(this StateStore reports, string worker, WorkerMark mark)
+    {
+        string path = reports.PathOf(worker, mark);
+        bool isCreated = BestEffort.Run(() =>
+        {
+            Directory.CreateDirectory(reports.Folder);
+            File.Open(path, FileMode.CreateNew, FileAccess.Write).Dispose();
+        });
+
+        // A folder that cannot be written must not prevent the training.
+        return isCreated || !File.Exists(path);
+    }
+
     public static void Unmark(this StateStore reports, string worker, WorkerMark mark) => reports.Delete(NameOf(worker, mark));
 
     /// <summary>Reports the part of its model, from 0 to 1, that a worker has uploaded to the relay after its merge.</summary>
@@ -94,10 +111,6 @@ internal static class WorkerReports
 
     public static bool HasMark(this StateStore reports, string worker, WorkerMark mark) => reports.Has(NameOf(worker, mark));
 
-    /// <summary>Returns true if a worker is known, and belongs to another launcher; otherwise, false.</summary>
-    public static bool IsElsewhere(this StateStore reports, string? worker) =>
-        worker is not null && !reports.HasMark(worker, WorkerMark.Joined);
-
     /// <summary>Writes or replaces a worker's summary. Returns false if that fails.</summary>
     /// <param name="reports">The launcher's folder.</param>
     /// <param name="run">The ID of the run.</param>
@@ -108,7 +121,8 @@ internal static class WorkerReports
     {
         RunSummary summary = result.Summary;
         IEnumerable<MessageLine> details = $"{summary}".Split('\n').Select(MessageLine.Debug);
-        IEnumerable<MessageLine> lastLines = LastLines.Of(summary, isSaverElsewhere: reports.IsElsewhere(summary.SavedBy));
+        bool isSaverElsewhere = summary.SavedBy is { } saver && !reports.HasMark(saver, WorkerMark.Joined);
+        IEnumerable<MessageLine> lastLines = LastLines.Of(summary, isSaverElsewhere);
         string text = string.Join('\n', details.Concat(lastLines).Select(line => line.About(worker)));
         int priority = PriorityOf(summary, worker);
         if (summary.IsFinal || summary.IsSuspended)

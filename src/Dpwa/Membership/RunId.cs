@@ -29,12 +29,12 @@ internal enum RunPrecedence : byte
 /// it.
 /// </summary>
 /// <param name="Value">A random number, on which the workers agree when they meet; 0 for a tool.</param>
-/// <param name="Number">The position among the runs of one command, such as the folds of a cross-validation, from 1.</param>
+/// <param name="Number">The position among the runs of one program, such as the folds of a cross-validation, from 1.</param>
 /// <param name="Precedence">The precedence of the ID.</param>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]
 internal readonly record struct RunId(uint Value, byte Number, RunPrecedence Precedence)
 {
-    /// <summary>The number of the next run of the same command. It wraps around to 2, so that 1 always means a new start.</summary>
+    /// <summary>The number of the next run of the same program. It wraps around to 2, so that 1 always means a new start.</summary>
     public byte NextNumber => (byte)(Number == byte.MaxValue ? 2 : Number + 1);
 
     /// <summary>

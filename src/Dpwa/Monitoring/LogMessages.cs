@@ -676,24 +676,6 @@ internal static partial class LogMessages
         "The relay keeps training {Number} of the program, but this worker resumes an earlier one, which is not kept.")]
     public static partial void RelayKeepsLaterRun(this ILogger logger, int number);
 
-    [LoggerMessage(280, LogLevel.Warning, "This program has succeeded before its command was restarted, so it exits without training.")]
-    public static partial void SkipsProgram(this ILogger logger);
-
-    [LoggerMessage(
-        281,
-        LogLevel.Warning,
-        "The previous program of this command has failed or has exited without a final merge, so this one counts as its retry, and rejoins "
-            + "training {Number}. If it is meant to train another model, stop it. End each program with the final merge, and let the "
-            + "command end at a failure, with && or 'set -e'.")]
-    public static partial void RetriesTraining(this ILogger logger, int number);
-
-    [LoggerMessage(
-        282,
-        LogLevel.Warning,
-        "Only {Saver} has saved the model of this command's previous program. If this program loads it, and the machines share no folder, "
-            + "it has found an older file. In that case, stop it, and share the folder.")]
-    public static partial void PreviousProgramSavedElsewhere(this ILogger logger, string saver);
-
     [LoggerMessage(283, LogLevel.Warning, "No worker could save the final model. Its weights are in {Path}")]
     public static partial void RescuesUnsavedModel(this ILogger logger, string path);
 

@@ -288,7 +288,7 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
 
     private Failure TooLate(RunId own, PeerRecord peer, RunId theirs) => new(
         FailureKind.OtherRun,
-        $"{context.Describe(peer.Id)} is in training {theirs.Number} of its command, but this process has only reached training "
+        $"{context.Describe(peer.Id)} is in training {theirs.Number} of its program, but this process has only reached training "
         + $"{own.Number}, so it lacks the results in between. To join, skip the finished trainings and resume the present one from its "
         + "checkpoint. To avoid this, run each training as a command of its own");
 

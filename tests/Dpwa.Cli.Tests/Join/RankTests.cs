@@ -121,6 +121,36 @@ public sealed class RankTests : VirtualRunTest, IDisposable
     }
 
     [Fact]
+    public void A_machine_that_has_done_its_part_of_a_live_run_waits_to_start_the_next()
+    {
+        StartRelay();
+        Assert.Equal(0, RankOf(Join(Machine(1, "a"))));
+        VirtualMachine next = Machine(2, "b");
+        next.FinishedRuns.Add("a");
+
+        Task<int> joining = Join(next);
+        Cluster.Run(2 * RankSearch.DefaultWait);
+        Assert.Equal("Waiting until the other machines have finished the run 'a'.", Assert.Single(next.Messages));
+        Cluster.Kill(1);
+
+        Assert.Equal(0, RankOf(joining));
+    }
+
+    [Fact]
+    public void Without_a_relay_a_machine_in_a_loop_waits_for_the_next_run_to_start()
+    {
+        StartRankServer(isGathering: false);
+        VirtualMachine next = Machine(1, "b");
+        next.FinishedRuns.Add("");
+
+        Task<int> joining = Join(next);
+        Cluster.Run(AWhile);
+
+        Assert.False(joining.IsCompleted);
+        Assert.StartsWith("Waiting up to 600 s", Assert.Single(next.Messages));
+    }
+
+    [Fact]
     public void A_machine_without_a_relay_admits_no_run_of_another_name()
     {
         StartRankServer(isGathering: false);

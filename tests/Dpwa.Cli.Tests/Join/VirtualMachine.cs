@@ -15,6 +15,8 @@ internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, Work
     /// <summary>The messages for the user.</summary>
     public List<string> Messages { get; } = [];
 
+    public List<string> FinishedRuns { get; } = [];
+
     public LeaseKeeper LeaseKeeper { get; private set; } = null!;
 
     public RankContacts Contacts => field ??= ContactsOf(options.Cluster);
@@ -23,7 +25,7 @@ internal sealed class VirtualMachine(VirtualHost host, DpwaOptions options, Work
     /// <param name="renewalsFail">true to renew the lease in the name of another cluster, which the run rejects.</param>
     public async Task<int> JoinAsync(bool renewalsFail)
     {
-        var search = new RankSearch(Contacts, Wait, Messages.Add);
+        var search = new RankSearch(Contacts, Wait, Messages.Add) { FinishedRuns = FinishedRuns };
         LeaseKeeper = new(renewalsFail ? ContactsOf("another") : Contacts);
         LeaseKeeper.Add(await search.AcquireAsync(earlier: null, wanted: null));
         await Gathering.WaitAsync(LeaseKeeper, options.Discovery!.Gossip!.Value, wait: null, search.IsGathering, Messages.Add, default);

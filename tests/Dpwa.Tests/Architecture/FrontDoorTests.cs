@@ -31,7 +31,7 @@ public sealed class FrontDoorTests : IDisposable
     public void The_C_interface_uses_only_the_listed_types()
     {
         string[] texts = ["CheckpointState", "WorkerStatus", "ConfigurationReader"];
-        string[] process = ["LaunchedProgram", "OpenSockets", "SingleLogger"];
+        string[] process = ["OpenSockets", "SingleLogger"];
         AssertSame([.. Door, .. Values, .. Functions, .. texts, .. Devices, .. process], InternalTypesUsedBy("Dpwa.Native"));
     }
 

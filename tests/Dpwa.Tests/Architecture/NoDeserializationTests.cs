@@ -28,7 +28,7 @@ public class NoDeserializationTests
     /// </summary>
     private static readonly string[] ReadsOneKnownType =
     [
-        "Dpwa.WorkerStatus", "Dpwa.StatusJson", "Dpwa.Hosting.CommandHistory", "Dpwa.Hosting.TrialReport", "Dpwa.Ranks.Client.JoinState",
+        "Dpwa.WorkerStatus", "Dpwa.StatusJson", "Dpwa.Hosting.RestartMemory", "Dpwa.Hosting.TrialReport", "Dpwa.Ranks.Client.JoinState",
         "Dpwa.Storage.StoredJson",
     ];
 

@@ -79,8 +79,15 @@ public sealed class SavingTests : IDisposable
         training.RunLoops();
 
         Assert.InRange(training[0].Step, 30, 33);
-        Assert.Equal([false, true], training.Workers.Select(worker => worker.Merged!.Saves));
-        Assert.Equal(hasPeerLeft ? RunOutcome.AlreadyEnded : RunOutcome.Completed, training[0].Merged!.Summary.Outcome);
+        Assert.Equal((hasPeerLeft, true), (training[0].HasMissedEnd, training[1].Merged!.Saves));
+        if (hasPeerLeft)
+        {
+            // A finally block must not get a model to save either.
+            Assert.True(Assert.Throws<DpwaJoinException>(() => training[0].Dpwa.FinalMerge()).HasRunEnded);
+            return;
+        }
+
+        Assert.Equal((RunOutcome.Completed, false), (training[0].Merged!.Summary.Outcome, training[0].Merged!.Saves));
         training[1].Dpwa.Dispose();
         Assert.Null(training[0].Merged!.Save(Model, Unexpected));
     }

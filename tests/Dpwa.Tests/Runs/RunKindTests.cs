@@ -284,7 +284,8 @@ public sealed class RunKindTests : IDisposable
 
         RecordingLogs logs = training[1].Logs;
         Assert.Single(hasSameHome ? logs.Of(nameof(LogMessages.RunHasEnded), ("Saver", "w1")) : logs.Of(nameof(LogMessages.NoPeerYet)));
-        Assert.Equal((hasSameHome ? 0 : 200, !hasSameHome), (training[1].Step, training[1].Merged!.Saves));
+        Assert.Equal((hasSameHome ? 0 : 200, hasSameHome), (training[1].Step, training[1].HasMissedEnd));
+        Assert.Equal(!hasSameHome, training[1].Merged is { Saves: true });
     }
 
     [Theory]

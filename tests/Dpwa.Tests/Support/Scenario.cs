@@ -77,7 +77,15 @@ internal sealed class Scenario(int workers) : Fleet<ScenarioWorker>(workers, net
             worker.EndedAt = Cluster.Now;
             Cluster.After(TimeSpan.Zero, () =>
             {
-                worker.Merged = host.IsDown ? null : dpwa.FinalMerge(wait: MergeWait);
+                try
+                {
+                    worker.Merged = host.IsDown ? null : dpwa.FinalMerge(wait: MergeWait);
+                }
+                catch (DpwaJoinException e) when (e.HasRunEnded)
+                {
+                    worker.HasMissedEnd = true;
+                }
+
                 _loops--;
             });
         }

@@ -35,6 +35,9 @@ internal sealed class ScenarioWorker : FleetWorker, IParameterSet
     /// <summary>The result of the final merge after that loop.</summary>
     public MergeResult? Merged { get; set; }
 
+    /// <summary>Whether that merge has thrown instead, because the run had ended without this worker.</summary>
+    public bool HasMissedEnd { get; set; }
+
     public double Rate { get; set; }
 
     public int BatchSize { get; set; } = 16;

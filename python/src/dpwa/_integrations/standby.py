@@ -136,8 +136,6 @@ def exit_now(training: TrainingCore, code: int) -> NoReturn:
     """Exits without the script's ``finally`` blocks and exit handlers, which might save."""
     try:
         training.close()
-        if code == 0:
-            program.report_success()
         program.prepare_abrupt_exit()
     finally:
         os._exit(code)

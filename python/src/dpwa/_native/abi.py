@@ -482,8 +482,6 @@ FUNCTIONS: Any = {
     "dpwa_temporary_path": (c_int32, [c_int64, c_char_p, POINTER(c_char_p)]),
     "dpwa_confirm_save": (c_int32, [c_int64, c_char_p, c_char_p, POINTER(c_char_p)]),
     "dpwa_fail_save": (c_int32, [c_int64]),
-    "dpwa_begin_program": (c_int32, [c_char_p, POINTER(c_int32)]),
-    "dpwa_program_succeeded": (c_int32, []),
     "dpwa_free_merge": (None, [c_int64]),
     "dpwa_save": (c_int32, [c_int64, POINTER(c_char_p)]),
     "dpwa_load": (c_int32, [c_int64, c_char_p]),

@@ -45,6 +45,7 @@ class MergeState(NamedTuple):
     has_stale_averages: bool  #: whether its moving averages must make up for a pause
     needs_live_model: bool  #: whether the relay or the rescue file needs its current weights
     summary: dict[str, Any]  #: the fields of ``RunSummary``
+    has_missed_end: bool = False  #: whether the run has ended without this worker
 
 
 class MergeCore(NamedTuple):

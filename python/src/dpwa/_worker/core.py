@@ -12,7 +12,7 @@ from .._native import abi, engine, signals
 from .._native.library import ModelTensor
 from .._native.merge import Merge, MergeCore
 from .._native.staging import Range, Request
-from .._process import common_seed, program
+from .._process import common_seed
 from ..result import OUTCOMES, UpdateResult
 from .handle import Selection, WorkerHandle, WorkerOptions
 
@@ -58,10 +58,7 @@ class WorkerCore:
         self._last_merge = ctypes.c_int64()
         #: the number of the previous merge, while a merge is in progress
         self._merge_before: int | None = None
-        try:
-            self._selection = self._open(tensors, options)
-        except program.AlreadySucceededError:
-            program.skip()  # in an island, all ranks get here
+        self._selection = self._open(tensors, options)
         self._engine = engine.load()
 
     @property
@@ -276,7 +273,6 @@ class WorkerCore:
 
     def _open(self, tensors: Sequence[ModelTensor], options: WorkerOptions) -> Selection:
         engine.load()
-        program.begin(options.name)
         signals.reinstall()
         common_seed.diverge()
         close_finished()

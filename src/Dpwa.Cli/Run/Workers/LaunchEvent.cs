@@ -67,9 +67,9 @@ internal enum WorkerOutcome
     Killed,
     // It has exited with 0, but trained alone or not at all.
     NeverJoined,
-    // It has exited with 0, but one of its programs was refused because another was running.
+    // A second program of its command wanted to train, and was refused. The exit code may still be 0.
     RanTwoPrograms,
-    // It has exited with 0, but one of its programs was rejected by the run.
+    // It has exited with 0, but its program was rejected by the run.
     Rejected,
 }
 
@@ -92,6 +92,6 @@ internal sealed record WorkerResult(string Name, WorkerOutcome Outcome, int Exit
     /// <summary>Whether a save of that model was confirmed.</summary>
     public bool IsModelSaved { get; init; }
 
-    /// <summary>The saver on another machine, if the command has failed between two trainings in different programs; else null.</summary>
-    public string? FailedAfterRemoteSaver { get; init; }
+    /// <inheritdoc cref="WorkerGroup.HasToken"/>
+    public bool HasToken { get; init; }
 }

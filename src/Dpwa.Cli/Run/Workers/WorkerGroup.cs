@@ -75,8 +75,11 @@ internal sealed class WorkerGroup : IDisposable
     /// <summary>The folder with the workers' output, for their first message; null if it is not kept.</summary>
     public string? Logs { get; init; }
 
-    /// <summary>The folder with each worker's <see cref="CommandHistory"/>; null if every program counts its trainings from 1.</summary>
-    public StateStore? Histories { get; init; }
+    /// <summary>The folder with each worker's <see cref="RestartMemory"/>; null if the workers do not train a real run.</summary>
+    public StateStore? Memories { get; init; }
+
+    /// <summary>Whether the workers have joined a run with a token.</summary>
+    public bool HasToken { get; init; }
 
     /// <summary>The value of <see cref="WorkerReports.KeptRunVariable"/>, or null.</summary>
     public string? KeptRun { get; init; }

@@ -92,8 +92,6 @@ internal sealed class WorkerProcess
         }
     }
 
-    private StateStore? History => _group.Histories?.Child(StateStore.Hash(Name));
-
     private bool HasYetToJoin => _spec.HasPeers && _group is { RequiresJoin: true, Reports: not null } && !Has(WorkerMark.Joined);
 
     /// <summary>Runs until the worker has ended and will not be restarted.</summary>
@@ -121,15 +119,14 @@ internal sealed class WorkerProcess
             _group.OnEnd(Name);
             await CloseLogAsync();
             bool hasExitedWell = outcome is WorkerOutcome.Succeeded or WorkerOutcome.Rejected;
-            string? remoteSaver = History is { } history ? CommandHistory.In(history)?.RemoteSaver : null;
             return new WorkerResult(Name, outcome, exitCode, restarts, Stopwatch.GetElapsedTime(began), _spec.LogFile)
             {
                 Language = ProgramLanguage.Of(_spec.Command),
                 EndProtocol = hasExitedWell && (Has(WorkerMark.Saves) || end is RankAction.Suspend) ? end : null,
                 IsRunUnfinished = Has(WorkerMark.Unfinished),
-                HasFailedAsSaver = outcome is WorkerOutcome.Failed && Has(WorkerMark.Saves) && remoteSaver is null,
+                HasFailedAsSaver = outcome is WorkerOutcome.Failed && Has(WorkerMark.Saves),
                 IsModelSaved = _group.Reports?.IsModelSaved(Name) is true,
-                FailedAfterRemoteSaver = outcome is WorkerOutcome.Failed ? remoteSaver : null,
+                HasToken = _group.HasToken,
             };
         }
     }
@@ -205,6 +202,7 @@ internal sealed class WorkerProcess
     private (Process Process, ProcessTree Tree) Start(int restartCount)
     {
         _group.OnStart(restartCount);
+        _group.Reports?.Unmark(Name, WorkerMark.HasProgram);
         ProcessStartInfo start = Programs.InSession([.. LineBuffered, .. _spec.Command]);
         start.StandardOutputEncoding = Encoding.UTF8;
         start.StandardErrorEncoding = Encoding.UTF8;
@@ -245,7 +243,7 @@ internal sealed class WorkerProcess
         variables[WorkerReports.Variable] = _group.Reports?.Folder;
         variables[WorkerReports.KeptRunVariable] = _group.KeptRun;
         variables[StandardError.LogsVariable] = _group.Logs;
-        variables[LaunchedProgram.Variable] = History?.Folder;
+        variables[RestartMemory.Variable] = _group.Memories?.PathOf(StateStore.Hash(Name));
         variables[WorkerReports.StartVariable] = $"{DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()}";
     }
 
@@ -290,7 +288,6 @@ internal sealed class WorkerProcess
         // After the end of its run, a restarted worker would train it again, or repeat the same error forever.
         if (end is not null) return "its run has ended";
         if (Has(WorkerMark.CannotJoin) || Has(WorkerMark.CutOff)) return "it cannot join the run";
-        if (Has(WorkerMark.RanTwoPrograms)) return "its command runs two programs at once";
         return null;
     }
 
@@ -315,8 +312,8 @@ internal sealed class WorkerProcess
     {
         if (_group.Killing.IsCancellationRequested && exitCode == ExitCode.BySignal(Libc.SigKill)) return WorkerOutcome.Killed;
         if (_group.StopSignal is { } signal && (exitCode == 0 || exitCode == ExitCode.BySignal(signal))) return WorkerOutcome.Stopped;
-        if (exitCode != 0) return WorkerOutcome.Failed;
         if (Has(WorkerMark.RanTwoPrograms)) return WorkerOutcome.RanTwoPrograms;
+        if (exitCode != 0) return WorkerOutcome.Failed;
         if (Has(WorkerMark.CannotJoin)) return WorkerOutcome.Rejected;
         return HasYetToJoin ? WorkerOutcome.NeverJoined : WorkerOutcome.Succeeded;
     }

@@ -77,6 +77,15 @@ internal sealed class JoinState(StateStore store, JoinRecord record) : IDisposab
         where saved is { Leases: not null, Addresses: not null, Command: not null }
         select new JoinState(child, saved);
 
+    /// <summary>Returns the names of the runs of a token's cluster that this machine's workers have completed.</summary>
+    public static string[] FinishedRuns(string cluster) =>
+    [
+        .. from saved in All()
+           let scope = saved.Record.Cluster
+           where saved.Record.IsFinished && (scope == cluster || scope.StartsWith($"{cluster}-", StringComparison.Ordinal))
+           select scope == cluster ? "" : scope[(cluster.Length + 1)..],
+    ];
+
     /// <summary>
     /// Gives the request of <c>--invite</c> the key of an unfinished run with the same log directory, world size and command, if there is
     /// one. So a restart keeps its token, and two experiments never share one.

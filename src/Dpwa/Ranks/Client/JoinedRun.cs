@@ -271,7 +271,7 @@ internal sealed class JoinedRun : IAsyncDisposable
     private async Task TakeRanksAsync(int count, Action<string> say, CancellationToken ct)
     {
         RankLease[] earlier = _saved.Record.Leases;
-        var search = new RankSearch(_contacts, _request.Wait, say, ct);
+        var search = new RankSearch(_contacts, _request.Wait, say, ct) { FinishedRuns = JoinState.FinishedRuns(_settings.Cluster) };
         for (int i = 0; i < count; i++)
         {
             int? wanted = _request.Names.Count > 0 ? WorkerNames.IndexOf(_request.Names[i], _request.Token.Workers) : null;

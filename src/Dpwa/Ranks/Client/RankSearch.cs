@@ -33,6 +33,10 @@ internal sealed class RankSearch(RankContacts contacts, TimeSpan? wait, Action<s
     private readonly TimeSpan _limit = wait ?? DefaultWait;
     private readonly HashSet<CloseReason> _reportedCauses = [];
     private bool _hasReportedFullRun;
+    private bool _hasReportedPredecessor;
+
+    /// <summary>The names of the token's runs in which this machine has done its part, as in a loop of commands.</summary>
+    public IReadOnlyList<string> FinishedRuns { get; init; } = [];
 
     /// <summary>Whether the machine starts without having reached the run, because its user does not want to wait at all.</summary>
     public bool GoesAlone { get; private set; }
@@ -117,13 +121,20 @@ internal sealed class RankSearch(RankContacts contacts, TimeSpan? wait, Action<s
             return reached;
 
         // Waiting helps if an address is down or not ready, but not if all addresses of the token reject this machine.
-        if (replies.Take(contacts.Rendezvous.Count).All(reply => reply.Failure is { IsAway: false, IsNormal: false }))
+        if (replies.Take(contacts.Rendezvous.Count).All(reply => IsRejection(reply.Failure)))
             throw new DpwaJoinException($"Cannot join the run: {RankContacts.Explain(replies[0])}");
 
         // A machine must not train alone by mistake, unless its user does not want to wait at all.
         if (!mayGoAlone || _limit > TimeSpan.Zero)
             ReportWait(replies[0]);
         return [];
+    }
+
+    private bool IsRejection(Failure failure)
+    {
+        // Without a relay, the machine at the token's address knows only its own run, which may still be the previous one of a loop.
+        bool mayBeInPreviousRun = failure.Kind == FailureKind.OtherCluster && FinishedRuns.Count > 0;
+        return failure is { IsAway: false, IsNormal: false } && !mayBeInPreviousRun;
     }
 
     /// <summary>Tells the user once for each cause why this machine waits.</summary>
@@ -139,7 +150,8 @@ internal sealed class RankSearch(RankContacts contacts, TimeSpan? wait, Action<s
 
     /// <summary>
     /// Waits while a relay loads the run, because only that relay can say whether it has a model. Also waits for the leases of another
-    /// run to expire, because its user may just have interrupted it.
+    /// run to expire, because its user may just have interrupted it. In a loop of commands, it waits for the end of the previous run,
+    /// whose saver may still evaluate or upload the model.
     /// </summary>
     private async Task<RankReply[]> ProbeAsync()
     {
@@ -159,6 +171,14 @@ internal sealed class RankSearch(RankContacts contacts, TimeSpan? wait, Action<s
             if (contacts.Time.GetElapsedTime(start) < 1.5 * Admission.LeaseTime)
                 continue;
             string other = Words.Run(answer.Occupant);
+            if (FinishedRuns.Contains(answer.Occupant))
+            {
+                if (!_hasReportedPredecessor)
+                    say($"Waiting until the other machines have finished {other}.");
+                _hasReportedPredecessor = true;
+                continue;
+            }
+
             throw new DpwaJoinException($"Cannot start this run: {other} has live workers, and the relay serves one run at a time. "
                 + "Wait for its end, or stop it on all its machines.");
         }
