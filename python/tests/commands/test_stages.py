@@ -26,6 +26,24 @@ if __name__ == "__main__":
     exec(sys.argv[1])
 """
 
+# An unchanged program that saves whatever happens.
+SAVES_IN_ANY_CASE = """
+import sys, torch
+from transformers import Trainer, TrainingArguments
+
+class Net(torch.nn.Linear):
+    def forward(self, inputs):
+        return {"loss": super().forward(inputs).square().mean()}
+
+arguments = TrainingArguments("out", use_cpu=True, report_to=[], save_strategy="no")
+trainer = Trainer(Net(1, 1), arguments, train_dataset=[{"inputs": torch.ones(1)}] * 64)
+try:
+    trainer.train()
+finally:
+    open(sys.argv[1], "w").close()
+"""
+
+TRAINED = "| has trained"
 REFUSAL = "another program or process of the same 'dpwa run'"
 
 
@@ -105,13 +123,13 @@ class TestSeveralPrograms:
     def test_programs_that_do_not_train_may_surround_one_that_trains_twice(self, workspace):
         run = run_script(workspace, "run pass && run 'train(); train()' && run 'print(6 * 7)'")
 
-        assert (run.returncode, run.stdout.count("has trained")) == (0, 2), run.stdout
+        assert (run.returncode, run.stdout.count(TRAINED)) == (0, 2), run.stdout
         assert " 42\n" in run.stdout
 
     def test_a_retry_within_the_command_is_refused_without_a_traceback(self, workspace):
         run = run_script(workspace, "run 'train(); raise SystemExit(1)' || run 'train()'")
 
-        assert (run.returncode, run.stdout.count("has trained")) == (1, 1), run.stdout
+        assert (run.returncode, run.stdout.count(TRAINED)) == (1, 1), run.stdout
         assert REFUSAL in run.stdout
         assert "Traceback" not in run.stdout
 
@@ -119,5 +137,16 @@ class TestSeveralPrograms:
         child = "child = __import__('multiprocessing').Process(target=train); child.start()"
         run = run_script(workspace, f'run "{child}; child.join(); {child}; child.join()"')
 
-        assert (run.returncode, run.stdout.count("has trained")) == (1, 1), run.stdout
+        assert (run.returncode, run.stdout.count(TRAINED)) == (1, 1), run.stdout
         assert "Give each program that trains its own 'dpwa run'" in run.stdout
+
+    @pytest.mark.slow
+    @needs("transformers", "accelerate")
+    def test_an_unchanged_program_that_is_refused_saves_nothing(self, workspace):
+        (workspace.folder / "program.py").write_text(SAVES_IN_ANY_CASE)
+        script = f'for name in first second; do "{sys.executable}" program.py $name.pt; done'
+
+        run = workspace.dpwa_run("--workers", "2", "--", "sh", "-c", script)
+
+        assert (run.returncode, REFUSAL in run.stdout) == (1, True), run.stdout
+        assert [one.name for one in workspace.folder.glob("*.pt")] == ["first.pt"]

@@ -17,7 +17,7 @@ from .._islands.group import current_island
 from .._native import abi
 from .._native.engine import ConfigurationError
 from .._native.log import LOGGER
-from .._process import identity
+from .._process import identity, program
 from .._process.options import OPTIONS, with_environment
 from .._training.core import Stage, TrainingCore
 from .._training.resumption import saved_split
@@ -208,9 +208,16 @@ class Session:
         options = defaults | self._training_options
         feed.given_ddp_ranks = self._given_ddp_ranks
         feed.divides_accumulation = self._has_divided
-        self.last_training = Training(
-            model, optimizers, steps, ddp_ranks=self.ddp_ranks, _feed=feed, **options
-        )
+        try:
+            self.last_training = Training(
+                model, optimizers, steps, ddp_ranks=self.ddp_ranks, _feed=feed, **options
+            )
+        except ConfigurationError as error:
+            # An unchanged program might catch the refusal, and save its untrained model.
+            if self.is_unchanged_program:
+                LOGGER.error("%s", error)
+                program.exit_abruptly(1)
+            raise
         self.core.is_unchanged_program = self.is_unchanged_program
         return self.last_training
 

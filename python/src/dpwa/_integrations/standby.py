@@ -15,7 +15,6 @@ The engine's ``Saving`` class decides which. This module handles the process: si
 from __future__ import annotations
 
 import contextlib
-import os
 import signal
 import weakref
 from collections.abc import Iterator
@@ -136,6 +135,5 @@ def exit_now(training: TrainingCore, code: int) -> NoReturn:
     """Exits without the script's ``finally`` blocks and exit handlers, which might save."""
     try:
         training.close()
-        program.prepare_abrupt_exit()
     finally:
-        os._exit(code)
+        program.exit_abruptly(code)

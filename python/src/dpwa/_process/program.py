@@ -24,10 +24,7 @@ at_abrupt_exit = contextlib.ExitStack()
 
 
 def skip_rest() -> NoReturn:
-    """Ends the program of a worker that has missed the end of its run.
-
-    It skips the ``finally`` blocks and exit handlers too, which might save an untrained model.
-    """
+    """Ends the program of a worker that has missed the end of its run, and may be untrained."""
     message = (
         "The run has ended without this worker, which lacks the final model, and so skips the rest "
         "of its program. Put code that every worker must run before the training, or after the "
@@ -38,14 +35,19 @@ def skip_rest() -> NoReturn:
     is_in_thread = threading.current_thread() is not threading.main_thread()
     if is_interactive or (is_in_thread and not _IS_LAUNCHED):
         raise RuntimeError(message)
+    LOGGER.warning("%s", message)
+    exit_abruptly(0)
+
+
+def exit_abruptly(code: int) -> NoReturn:
+    """Exits without the ``finally`` blocks and exit handlers, which might save."""
     try:
-        LOGGER.warning("%s", message)
-        prepare_abrupt_exit()
+        _prepare_abrupt_exit()
     finally:
-        os._exit(0)
+        os._exit(code)
 
 
-def prepare_abrupt_exit() -> None:
+def _prepare_abrupt_exit() -> None:
     """Flushes the output and ends the child processes, because ``os._exit`` does neither."""
     sys.stdout.flush()
     sys.stderr.flush()
@@ -57,7 +59,7 @@ def prepare_abrupt_exit() -> None:
 def exit_by_signal(number: int) -> NoReturn:
     """Ends the process as a signal does that has no handler."""
     try:
-        prepare_abrupt_exit()
+        _prepare_abrupt_exit()
     finally:
         if sys.platform != "win32":
             signal.signal(number, signal.SIG_DFL)
