@@ -1,6 +1,5 @@
 using System.Net;
 using Dpwa.Cli.Tests.Support;
-using Dpwa.Tests.Shared;
 using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Tests.Commands;

@@ -58,7 +58,8 @@ public sealed class OldStateTests : TokenTest
         Assert.Equal(0, await machine.ExitCodeAsync());
         Assert.Contains("This machine rejoins as w2.", machine.OutputText);
         Assert.Contains("all samples read", machine.OutputText);
-        Assert.InRange(File.ReadLines(Folder["dpwa-logs/w2.log"]).Count(line => line.StartsWith("read ")), 195, 205);
+        int steps = File.ReadLines(Folder["dpwa-logs/w2.log"]).Count(line => line.StartsWith("read ", StringComparison.Ordinal));
+        Assert.InRange(steps, 195, 205);
     }
 
     [Theory]
