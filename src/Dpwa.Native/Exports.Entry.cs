@@ -34,8 +34,11 @@ internal static unsafe partial class Exports
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_set_fingerprints")]
     public static Status SetFingerprints(long worker, NativeFingerprint* fingerprints, int count) =>
-        Call(() => WorkerOf(worker).Program.SetFingerprints(SpanOf(fingerprints, count).ToArray().Select(
-            one => new Fingerprint(Defined<FingerprintKind>(one.Kind), Texts.Read(one.Name) ?? "", [.. SpanOf(one.Values, one.Count)]))));
+        Call(() => WorkerOf(worker).Program.SetFingerprints(SpanOf(fingerprints, count).ToArray().Select(one => one.Read())));
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_set_samples")]
+    public static Status SetSamples(long worker, NativeField* fields, int count) =>
+        Call(() => WorkerOf(worker).Program.SetSamples(SpanOf(fields, count).ToArray().Select(one => one.Read())));
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_compare_checkpoints")]
     public static Status CompareCheckpoints(long worker, NativeCheckpoint* loaded, NativeCheckpoint* other) => Call(() =>
@@ -81,6 +84,6 @@ internal static unsafe partial class Exports
     [UnmanagedCallersOnly(EntryPoint = "dpwa_read_main_state")]
     public static Status ReadMainState(long worker, nint* text) => Call(() => At(text) = Texts.Return(WorkerOf(worker).Program.MainState));
 
-    private static T Defined<T>(int value)
+    internal static T Defined<T>(int value)
         where T : unmanaged, Enum => Enum.IsDefined(*(T*)&value) ? *(T*)&value : throw new ArgumentException($"Unknown constant {value}.");
 }

@@ -14,7 +14,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe partial class Exports
 {
-    private const int Version = 28;
+    private const int Version = 29;
 
     /// <summary>How long a call blocks before it returns <see cref="Status.Pending"/>. Python handles Ctrl-C only between calls.</summary>
     private static readonly TimeSpan MaxWait = TimeSpan.FromMilliseconds(200);
@@ -121,7 +121,7 @@ internal static unsafe partial class Exports
         return ref *pointer;
     }
 
-    private static Span<T> SpanOf<T>(T* values, int count, [CallerArgumentExpression(nameof(values))] string name = "")
+    internal static Span<T> SpanOf<T>(T* values, int count, [CallerArgumentExpression(nameof(values))] string name = "")
         where T : unmanaged => values is null && count != 0 ? throw new ArgumentNullException(name) : new(values, count);
 
     /// <summary>Calls a function that may run the staging callback, and returns false if it is pending.</summary>

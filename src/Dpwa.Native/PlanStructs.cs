@@ -179,6 +179,36 @@ internal unsafe struct NativeFingerprint
     public int Count;
     public byte* Name;
     public float* Values;
+    public float QuantizationError;
+
+    public readonly Fingerprint Read() =>
+        new(Exports.Defined<FingerprintKind>(Kind), Texts.Read(Name) ?? "", [.. Exports.SpanOf(Values, Count)])
+        {
+            QuantizationError = QuantizationError,
+        };
+}
+
+/// <summary><c>struct dpwa_field</c></summary>
+internal unsafe struct NativeField
+{
+    public int IsNumeric;
+    public int Samples;
+    public byte* Name;
+    public int* Lengths;
+    public float* Elements;
+
+    public readonly DataField Read()
+    {
+        List<float[]> samples = [];
+        float* next = Elements;
+        foreach (int length in Exports.SpanOf(Lengths, Samples))
+        {
+            samples.Add([.. Exports.SpanOf(next, length)]);
+            next += length;
+        }
+
+        return new DataField(Texts.Read(Name) ?? "", IsNumeric != 0, [.. samples]);
+    }
 }
 
 /// <summary><c>struct dpwa_checkpoint</c></summary>

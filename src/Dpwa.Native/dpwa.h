@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 28
+#define DPWA_ABI 29
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -310,18 +310,17 @@ typedef struct dpwa_batch {
 } dpwa_batch;
 
 /* Hashes that the workers compare. 0 means unknown. For content and frozen, hash only the parts that are equal in two
- * local reads. The values are compared only between workers that have hashed the same parts. Set the content before
- * the worker enters the run, so that a run that has ended can reject other data. */
+ * local reads. The values are compared only between workers that have hashed the same parts. */
 typedef struct dpwa_hashes {
   uint32_t first_batches; /* should differ between workers */
   uint32_t order;         /* the order of the samples that the workers shard */
   uint32_t content_parts; /* with DPWA_STREAM, 0 makes the summary say that the coverage is unknown */
-  uint32_t content;       /* a few of those samples */
+  uint32_t content;       /* the first items of that stream */
   uint32_t frozen_parts;
   uint32_t frozen;        /* the tensors that are neither trained nor averaged */
 } dpwa_hashes;
 
-/* FROZEN_WEIGHTS: 64 consecutive elements of a matrix, which may differ by 5 %.
+/* FROZEN_WEIGHTS: 64 consecutive elements of a matrix, which may differ by 5 % and the quantization_error.
  * BATCH: the samples of a step, and its batches. It may differ, and then excuses a LEARNING_RATE or a WEIGHT_DECAY that differs by
  * at most twice its ratio. */
 enum dpwa_fingerprint_kind { DPWA_FROZEN_WEIGHTS, DPWA_LEARNING_RATE, DPWA_SETTING, DPWA_BATCH, DPWA_WEIGHT_DECAY };
@@ -332,7 +331,17 @@ typedef struct dpwa_fingerprint {
   int32_t count; /* of the values, at most 64 */
   const char *name;
   const float *values;
+  float quantization_error; /* of FROZEN_WEIGHTS, relative to their norm; otherwise, 0 */
 } dpwa_fingerprint;
+
+/* One field of a few samples of the data that the workers shard, such as their labels. Workers compare those with the same name. */
+typedef struct dpwa_field {
+  int32_t is_numeric;     /* 1 for measurements such as pixels, which may differ slightly; 0 for tokens, words and classes */
+  int32_t samples;        /* at most 64 */
+  const char *name;
+  const int32_t *lengths; /* the number of elements in each sample */
+  const float *elements;  /* those of all samples, one after the other */
+} dpwa_field;
 
 /* A complete checkpoint on the disk. */
 typedef struct dpwa_checkpoint {
@@ -480,7 +489,7 @@ int32_t dpwa_begin_plan(int64_t worker, const dpwa_plan *plan);
  * loops that prefetch their batches with dpwa_draw. Call it once before the first step and then after each step. */
 int32_t dpwa_step(int64_t worker, dpwa_step_state *step);
 
-/* Replaces this worker's hashes. The workers warn if they train on the same batches, or differ in data or frozen tensors. */
+/* Replaces this worker's hashes. The workers warn if they train on the same batches, or differ in frozen tensors. */
 int32_t dpwa_describe_data(int64_t worker, const dpwa_hashes *hashes);
 
 /* Computes the pace of a schedule from its interval, or from a declared length that fits the run.
@@ -507,6 +516,10 @@ int32_t dpwa_scale_betas(const dpwa_scale *scale, double *betas);
 
 /* Replaces this worker's fingerprints, of which 64 are used. Call it before the worker enters the run. */
 int32_t dpwa_set_fingerprints(int64_t worker, const dpwa_fingerprint *fingerprints, int32_t count);
+
+/* Replaces the fields of this worker's samples, of which 16 are used. Call it before the worker enters the run, which refuses other
+ * data. Leave out the fields that differ between two local reads. */
+int32_t dpwa_set_samples(int64_t worker, const dpwa_field *fields, int32_t count);
 
 /* Sets *is_found to 1 if a run is under way that would admit the model and the fingerprints as they are now. It may be pending. */
 int32_t dpwa_find_run(int64_t worker, int32_t *is_found);

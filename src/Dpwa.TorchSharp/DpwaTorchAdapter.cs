@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Reflection;
 using Dpwa.Configuration;
 using Dpwa.Hosting;
+using Dpwa.Membership;
 using Dpwa.Monitoring;
 using Dpwa.Tensors.Selection;
 using Dpwa.TorchSharp.Binding;
@@ -45,11 +46,13 @@ namespace Dpwa.TorchSharp;
 public sealed class DpwaTorchAdapter : IDisposable
 {
     private readonly ModuleParameterSet _parameters;
-    private readonly FrozenWatch _frozen;
+    private readonly nn.Module _net;
+    private readonly UnaveragedWatch? _unaveraged;
     private readonly FrozenWatch _buffers;
     private readonly TensorComparison _comparison;
     private readonly HashSet<optim.Optimizer> _loadedOptimizers = [];
     private double _lastLoss;
+    private bool _isDescribed;
 
     /// <summary>
     /// Creates an adapter for a model and its optimizers, and joins the run that the launcher describes: <c>dpwa run</c>,
@@ -125,14 +128,16 @@ public sealed class DpwaTorchAdapter : IDisposable
     {
         torchOptions ??= new();
         _parameters = new ModuleParameterSet(net, torchOptions, optimizers: optimizers, averages: averages);
-        _frozen = new(() => net.named_parameters().Select(one => (one.name, (Tensor)one.parameter)), _parameters.Frozen);
-        _buffers = new(() => net.named_buffers(), _parameters.OwnBuffers);
+        _net = net;
+        HashSet<string> ownBuffers = [.. _parameters.OwnBuffers];
+        _buffers = new(() => ownBuffers.Count == 0 ? [] : net.named_buffers().Where(one => ownBuffers.Contains(one.name)));
         try
         {
             Connection = join(_parameters);
             _parameters.Log = Worker.Log;
             if (WorldSize > 1 && typeof(Tensor).Assembly.GetCustomAttribute<DebuggableAttribute>() is not { IsJITOptimizerDisabled: true })
                 Worker.Log.TorchSharpIsUnprotected();
+            _unaveraged = WorldSize > 1 ? new UnaveragedWatch(net, _parameters) : null;
             _comparison = new(net, Selection, Worker);
             WeightsLoaded();
         }
@@ -170,8 +175,11 @@ public sealed class DpwaTorchAdapter : IDisposable
     /// <inheritdoc cref="DpwaConnection.Batches"/>
     public IEnumerable<int[]> Batches(
         int samples, int batchSize, int? epochs = null, long? steps = null, long seed = 0, bool divideData = true,
-        CancellationToken cancellationToken = default) =>
-        Connection.Batches(samples, batchSize, epochs, steps, seed, divideData, cancellationToken);
+        CancellationToken cancellationToken = default)
+    {
+        DescribeBase();
+        return Connection.Batches(samples, batchSize, epochs, steps, seed, divideData, cancellationToken);
+    }
 
     /// <summary>
     /// Drives a learning-rate scheduler by the progress of the whole run, so that fast and slow workers use the same
@@ -213,7 +221,7 @@ public sealed class DpwaTorchAdapter : IDisposable
     /// </remarks>
     public void WeightsLoaded()
     {
-        _frozen.Forget();
+        _unaveraged?.Forget();
         _buffers.Forget();
         Connection.WeightsLoaded();
         _parameters.SearchNext();
@@ -230,8 +238,10 @@ public sealed class DpwaTorchAdapter : IDisposable
     public void UpdateSend(double loss)
     {
         _parameters.Queue.ThrowIfFailed();
+        DescribeBase();
+        _unaveraged?.Step(StagesAsynchronously);
         Connection.UpdateSend(loss);
-        WarnOfChanges(_frozen.Step(StagesAsynchronously), _buffers.Step(StagesAsynchronously));
+        WarnOfChanges(_buffers.Step(StagesAsynchronously));
         foreach (FollowedScheduler scheduler in Schedulers)
             scheduler.Follow(Worker);
         _comparison.BeforeStep();
@@ -294,7 +304,10 @@ public sealed class DpwaTorchAdapter : IDisposable
     /// </example>
     public MergeResult FinalMerge(double loss = 0, TimeSpan? wait = null, CancellationToken cancellationToken = default)
     {
-        WarnOfChanges(_frozen.Changed(), _buffers.Changed());
+        // A worker that leaves must still hand its updates over.
+        if (!cancellationToken.IsCancellationRequested)
+            _unaveraged?.Check();
+        WarnOfChanges(_buffers.Changed());
         _parameters.SearchNext();
         return Connection.FinalMerge(loss, wait, cancellationToken);
     }
@@ -306,7 +319,7 @@ public sealed class DpwaTorchAdapter : IDisposable
         Connection.Dispose();
         _parameters.Dispose();
         _parameters.Queue.Dispose();
-        _frozen.Dispose();
+        _unaveraged?.Dispose();
         _buffers.Dispose();
     }
 
@@ -328,10 +341,26 @@ public sealed class DpwaTorchAdapter : IDisposable
         return !Schedulers.Exists(scheduler => scheduler.Drives(optimizer));
     }
 
-    private void WarnOfChanges(IReadOnlyList<string> frozen, IReadOnlyList<string> buffers)
+    /// <summary>Lets the peers compare some settings and the frozen weights. Call it before the worker enters the run.</summary>
+    internal void Describe(IEnumerable<Fingerprint> settings)
     {
-        if (frozen.Count > 0)
-            Worker.Log.FrozenParametersChange(Words.List(frozen, most: 5));
+        _isDescribed = true;
+        Fingerprint[] all = WorldSize > 1 ? [.. settings, .. Fingerprints.Of(_net, Selection)] : [];
+        if (all is not [])
+            Worker.Program.SetFingerprints(all);
+    }
+
+    /// <inheritdoc cref="UnaveragedWatch.CheckGradients"/>
+    internal void CheckGradients() => _unaveraged?.CheckGradients();
+
+    private void DescribeBase()
+    {
+        if (!_isDescribed)
+            Describe(settings: []);
+    }
+
+    private void WarnOfChanges(IReadOnlyList<string> buffers)
+    {
         if (buffers.Count > 0)
             Worker.Log.OwnBuffers(Words.List(buffers, most: 5), Wording.Current.Include, buffers[0]);
     }

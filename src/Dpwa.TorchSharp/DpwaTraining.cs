@@ -246,6 +246,8 @@ public abstract partial class DpwaTraining : IDisposable
         }
 
         BeginStep();
+        if (StepsTaken == 0)
+            Adapter.CheckGradients();
         _doubleStepCheck.BeforeOptimizer();
         _step.Step(optimizer, _report.Scale);
         _doubleStepCheck.AfterOptimizer();
@@ -448,13 +450,7 @@ public abstract partial class DpwaTraining : IDisposable
         _hasStarted = true;
         Worker.BeginPlan(_request);
         Data.PrepareData(Worker);
-        if (WorldSize > 1)
-        {
-            // A checkpoint has overwritten the frozen weights, perhaps with later values, as those of a target network.
-            Fingerprint[] frozen = Worker.Checkpoints.HasLoaded ? [] : Fingerprints.Of(Net, Adapter.Selection);
-            Worker.Program.SetFingerprints([.. _settings, .. frozen]);
-        }
-
+        Adapter.Describe(_settings);
         _schedules.Begin(isRestored: _request.StepsDone > 0);
         _averages.BeforeEntry();
 

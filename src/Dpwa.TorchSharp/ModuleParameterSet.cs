@@ -47,6 +47,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDeviceQueue, IDisposabl
     private int _loads;
     private bool _hasWarnedOfSelection;
     private bool _hasWarnedOfOptimizer;
+    private bool _hasChanged;
     private bool _disposed;
 
     /// <summary>Creates a parameter set for the parameters and running statistics of <paramref name="net"/>.</summary>
@@ -123,7 +124,11 @@ public sealed class ModuleParameterSet : IParameterSet, IDeviceQueue, IDisposabl
     /// <summary>Writes warnings. The default is the standard error stream.</summary>
     internal ILogger Log { get; set; } = StandardError.Instance;
 
-    private IEnumerable<Parameter> Trained => _optimizers.SelectMany(optimizer => optimizer.Parameters);
+    /// <summary>The tensors that are averaged, as of the last search.</summary>
+    internal IReadOnlyList<ExchangedTensor> Exchanged => _tensors;
+
+    /// <summary>The parameters that the optimizers have now.</summary>
+    internal IEnumerable<Parameter> Trained => _optimizers.SelectMany(optimizer => optimizer.Parameters);
 
     /// <inheritdoc/>
     public unsafe Span<byte> Segment(int index)
@@ -172,6 +177,9 @@ public sealed class ModuleParameterSet : IParameterSet, IDeviceQueue, IDisposabl
         Staging.Free();
         return Queue.TryQueue(transfers, ticket, Log);
     }
+
+    /// <summary>Returns true if a search since the last call has found that the model has changed; otherwise, false.</summary>
+    internal bool TakeChange() => Interlocked.Exchange(ref _hasChanged, false);
 
     /// <summary>Makes the next load search the module for replaced tensors.</summary>
     internal void SearchNext() => _loads = 0;
@@ -297,6 +305,7 @@ public sealed class ModuleParameterSet : IParameterSet, IDeviceQueue, IDisposabl
         if (isBound && fingerprint == _fingerprint)
             return;
         _fingerprint = fingerprint;
+        _hasChanged = true;
         (string Name, Tensor Tensor, TensorKind Kind)[] listed = [.. Tensors];
         Dictionary<string, Tensor> byName = ByName(listed);
         HashSet<string> frozen = [.. Frozen];

@@ -49,11 +49,16 @@ public sealed record PolicyOptions
     public bool KeepOldGaps { get; init; } = true;
 
     /// <summary>
-    /// Whether a run refuses a worker with other settings (<c>experiment_check</c>). With a token, that includes other frozen
-    /// weights, and other data after the run has ended or was stopped by its user. If it is off, that worker only warns.
-    /// It also refuses a job without a checkpoint of a run that a time limit has stopped.
+    /// Whether a run refuses a worker with other settings, frozen weights or data (<c>experiment_check</c>). If it is off, that worker
+    /// only warns. It also refuses a job without a checkpoint of a run that a time limit has stopped.
     /// </summary>
     public bool ExperimentCheck { get; init; } = true;
+
+    /// <summary>
+    /// Whether a run refuses a worker with other data (<c>data_check</c>). If it is off, that worker only warns of them, and
+    /// <see cref="ExperimentCheck"/> still compares everything else.
+    /// </summary>
+    public bool DataCheck { get; init; } = true;
 
     /// <summary>
     /// Whether a model on a CUDA device is copied to and from the host in the background (<c>async_staging</c>).

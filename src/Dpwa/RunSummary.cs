@@ -252,7 +252,7 @@ public sealed record RunSummary
     /// </summary>
     internal bool HasLostFinalModel { get; init; }
 
-    /// <summary>Whether any two workers have had different samples, or different orders, although they should have the same.</summary>
+    /// <summary>Whether this worker has trained with or after one that had other data, because the user has accepted that.</summary>
     internal bool HasMixedData { get; init; }
 
     /// <summary>The warning that a silent worker may have saved another model; null if no worker is silent.</summary>

@@ -109,14 +109,27 @@ public sealed class ChecksTests
     [Theory]
     [InlineData("indexed")]
     [InlineData("stream")]
-    public void Data_in_another_order_are_reported_and_the_summary_claims_no_coverage(string data)
+    public void A_worker_with_data_in_another_order_is_refused(string data)
     {
         using var run = new JoinedRun(2) { Data = data, SampleAt = (rank, index) => rank == 0 ? index : JoinedRun.Samples - 1 - index };
 
-        Train(run);
+        Exception? error = Record.Exception(() => Train(run));
 
-        Assert.Equal(2, run.Logs.Of(nameof(LogMessages.DividesOtherData)).Length);
-        Assert.All(run.Seen.Ends, end => Assert.Null(end.Summary.SamplesUnread));
+        Assert.Matches("from w1 .*in its data.*DivideData = false.*--accept-other-data", error?.GetBaseException().Message);
+    }
+
+    [Fact]
+    public void An_optimizer_that_trains_a_tensor_outside_the_model_fails_before_the_first_step()
+    {
+        using var temperature = new Parameter(ones(1));
+        using var run = new JoinedRun(2) { Optimizer = weights => optim.SGD(weights.Append(temperature), 0.1) };
+        (DpwaTraining training, _, _, _) = run.Join(0);
+        temperature.sum().backward();
+        training.Adapter.UpdateSend(0);
+
+        DpwaConfigurationException error = Assert.Throws<DpwaConfigurationException>(training.Adapter.CheckGradients);
+
+        Assert.Contains("parameter 2 of the optimizer, which is not in the model", error.Message, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -159,14 +172,14 @@ public sealed class ChecksTests
     }
 
     [Fact]
-    public void Random_augmentation_causes_no_data_mismatch_warning()
+    public void Random_augmentation_is_not_other_data()
     {
         var random = new Random(1);
         using var run = new JoinedRun(2) { SampleAt = (_, index) => index + JoinedRun.Samples * random.Next(100) };
 
         Train(run);
 
-        Assert.Empty(run.Logs.Of(nameof(LogMessages.DividesOtherData)));
+        Assert.Equal([0, 0], run.Seen.Ends.Select(end => end.Summary.SamplesUnread));
     }
 
     [Theory]

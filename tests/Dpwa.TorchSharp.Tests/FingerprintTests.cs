@@ -1,4 +1,3 @@
-using Dpwa.Hosting;
 using Dpwa.Membership;
 using Dpwa.Simulation.Machines;
 using Dpwa.Tests.Support;
@@ -15,25 +14,27 @@ public sealed class FingerprintTests
     [InlineData("base", "its frozen weights (0.weight)")]
     [InlineData("rate", "its initial learning rate (0.2 instead of 0.1)")]
     [InlineData("decay", "its optimizer's weight_decay (0.5 instead of 0)")]
+    [InlineData("labels", "its data ('/1' in 32 of 32 samples)")]
     [InlineData("dtype", "")]
     public void A_changed_experiment_differs_by_name(string change, string difference) =>
-        Assert.Equal(difference, string.Concat(Of(change).Fingerprints.Zip(Of("").Fingerprints, (own, run) => own.DifferenceFrom(run))));
+        Assert.Equal(difference, new ExperimentDifferences(Of(change), Of("")).Describe());
 
     [Theory]
-    [InlineData("labels", true)]
-    [InlineData("dtype", false)]
-    public void Other_labels_are_other_data_but_another_dtype_is_not(string change, bool differs) =>
-        Assert.Equal(differs, Of(change).Data.Contradicts(Of("").Data));
-
-    [Fact]
-    public void Texts_of_different_lengths_are_compared()
+    [InlineData("Today is 2 January. What is {0} squared?", false)]
+    [InlineData("Today is 31 December. What is 1{0} squared?", true)]
+    public void Texts_are_compared_without_what_they_all_have(string other, bool differs)
     {
-        Assert.True(HashOf([1, 2]).Contradicts(HashOf([1, 2, 3])));
+        Assert.Equal(differs, new ExperimentDifferences(Of(other), Of("Today is 31 December. What is {0} squared?")).HasOtherData);
 
-        static StableHash HashOf(long[] tokens) => SampleHashes.OfTwoReads(() => [SampleHashes.FieldsOf((tokens, 0))], mustVary: false);
+        static Fingerprint[] Of(string template)
+        {
+            Dictionary<string, SampleFields.Elements>[] samples =
+                [.. Enumerable.Range(0, 32).Select(number => SampleFields.Of(new { Text = string.Format(null, template, number) }))];
+            return [.. SampleFields.Repeatable(samples, samples).Select(field => field.ToFingerprint()!)];
+        }
     }
 
-    private static (Fingerprint[] Fingerprints, StableHash Data) Of(string change)
+    private static Fingerprint[] Of(string change)
     {
         using DisposeScope scope = NewDisposeScope();
         ScalarType type = change == "dtype" ? ScalarType.BFloat16 : ScalarType.Float32;
@@ -47,7 +48,6 @@ public sealed class FingerprintTests
         using var training = DpwaTraining.Join(
             nn.Sequential(frozen, head), optimizer, loader, 1, options: new() { Connect = set => cluster.Connect(0, set) });
         Assert.Equal(0, training.Epoch);
-        WorkerParts worker = training.Adapter.Connection.Worker.Parts;
-        return (worker.Handover.Experiment.Published, worker.Sessions.Current.Data.Own.Content);
+        return training.Adapter.Connection.Worker.Parts.Handover.Experiment.Published;
     }
 }

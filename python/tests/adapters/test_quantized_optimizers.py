@@ -213,13 +213,10 @@ class TestBitsandbytes:
                 train(net, optimizer)
 
     @pytest.mark.parametrize("storage", [torch.uint8, torch.bfloat16])
-    def test_packed_weights_are_neither_averaged_nor_compared_as_numbers(self, storage):
+    def test_packed_weights_are_not_averaged(self, storage):
         from bitsandbytes.nn import Linear4bit
-
-        from dpwa._training.fingerprints import of_weights
 
         net = Linear4bit(64, 64, quant_type="nf4", quant_storage=storage).to("cpu")
         with alone(net, include_frozen=True) as worker:
             worker.step(0)
             assert worker.status()["elements"] == net.bias.numel()
-            assert list(of_weights({"weight": net.weight}, [net.bias])) == []

@@ -7,7 +7,7 @@ import re
 import pytest
 import torch
 from torch import nn
-from torch.utils.data import DataLoader, IterableDataset, Sampler, Subset
+from torch.utils.data import DataLoader, IterableDataset, Sampler
 
 import dpwa
 from tests.support.clusters import DEFAULT, cluster, free_ports
@@ -78,12 +78,6 @@ def test_skipping_batches_before_the_first_step_warns_but_prefetching_does_not(s
     assert sum("Do not skip batches after a resume" in line for line in lines) == expected
 
 
-@pytest.mark.parametrize("is_stream", [False, True])
-def test_data_that_the_script_has_already_sharded_cause_a_warning(workspace, is_stream):
-    for _, warnings in workspace.team(2).run(train_on_subset, is_stream):
-        assert re.search("DividesOtherData: .*divide_data=False", warnings)
-
-
 def test_a_loop_over_the_unsharded_loader_is_rejected_at_its_first_step():
     net = nn.Linear(1, 1)
     loader = DataLoader(torch.ones(8, 1))
@@ -129,22 +123,6 @@ def train_without_dividing(me, is_compiled):
 
     with dpwa.Training(net, optimizer, 10**9) as training:
         train_until_both_have_warned(me, training, train_step)
-
-
-@returns_warnings
-def train_on_subset(me, is_stream):
-    class Stream(IterableDataset):
-        def __iter__(self):
-            return iter(subset)
-
-    net, optimizer = begin(me)
-    subset = Subset(NUMBERS, range(me.rank, 960, 2))
-    loader = dpwa.join(
-        net, optimizer, DataLoader(Stream() if is_stream else subset, 8), steps=10**9
-    )
-    with loader.training as training:
-        batches = iter(loader)
-        train_until_both_have_warned(me, training, lambda: step(net, optimizer, next(batches)))
 
 
 def resume_and_draw(me, port):

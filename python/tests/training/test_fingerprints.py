@@ -10,7 +10,6 @@ import sys
 import pytest
 import torch
 from torch import nn
-from torch.utils.data import DataLoader
 
 import dpwa
 from tests.support.paths import PROGRAMS
@@ -87,28 +86,6 @@ def train(me, machine):
         net.begin()
         return str(error)
     return [worker.steps > 0 for worker in trainer.dpwa.finish().summary.workers]
-
-
-def update_teacher(me):
-    """w1 changes a frozen matrix in its tenth step and saves. w2 resumes from that beside it."""
-    net = Net(me, {})
-    net.has_begun = True
-    optimizer = torch.optim.SGD(net.head.parameters(), 0.01)
-    if me.rank == 1:
-        me.event.wait(TIMEOUT)
-        for part, state in zip((net, optimizer), torch.load("saved.pt")):
-            part.load_state_dict(state)
-    loader = dpwa.join(net, optimizer, DataLoader(DATA, 4), epochs=1)
-    with contextlib.closing(loader.training):
-        for _, batch in zip(range(10), loader):
-            net(**batch)["loss"].backward()
-            optimizer.step()
-        if me.rank == 0:
-            net.base.weight.mul_(2)
-            torch.save([net.state_dict(), optimizer.state_dict()], "saved.pt")
-            me.event.set()
-            me.barrier.wait(TIMEOUT)
-        return loader.training.steps_taken
 
 
 def rates_of(optimizer):
@@ -203,12 +180,9 @@ class TestCommonStart:
         assert_refused(outages, second, difference)
 
     @pytest.mark.slow
-    def test_another_base_model_is_refused_with_a_token(self, outages):
-        assert_refused(outages, {"seed": 2}, r"frozen weights \(base.weight\)", has_token=True)
-
-    @pytest.mark.slow
-    def test_another_base_model_is_accepted_without_a_token(self, outages):
-        assert train_pair(outages, {"seed": 2}, has_token=False) == [[True, True]] * 2
+    @pytest.mark.parametrize("has_token", [False, True])
+    def test_another_base_model_is_refused(self, outages, has_token):
+        assert_refused(outages, {"seed": 2}, r"frozen weights \(base.weight\)", has_token)
 
     def test_a_larger_gpu_with_bfloat16_and_a_fused_optimizer_is_accepted(self, outages):
         assert_accepted(
@@ -220,14 +194,6 @@ class TestCommonStart:
     @pytest.mark.parametrize("second", HEALTHY_MIXES.values(), ids=list(HEALTHY_MIXES))
     def test_no_healthy_mix_of_gpus_dtypes_or_optimizers_is_refused(self, outages, second):
         assert_accepted(outages, second)
-
-    def test_a_frozen_matrix_that_the_program_has_changed_does_not_prevent_a_resume(
-        self, outages, tmp_path
-    ):
-        team = outages.relay(tmp_path, keeps=False)
-        team.start(0, update_teacher)
-        team.start(1, update_teacher)
-        assert team.result(1) == 10
 
 
 @pytest.fixture

@@ -3,7 +3,6 @@
 import itertools
 import os
 import re
-import types
 import zipfile
 
 import pytest
@@ -12,7 +11,6 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
-from dpwa._data.hashes import fields_of
 from tests.support.logs import returns_warnings
 from tests.support.skips import needs_pytorch_2_6
 from tests.support.waiting import TIMEOUT, until
@@ -20,7 +18,7 @@ from tests.support.waiting import TIMEOUT, until
 pytestmark = [pytest.mark.versions, needs_pytorch_2_6]
 
 
-WARNING_OF_A_DIFFERENCE = "(?:ContinuesOtherExperiment|PeerHasOtherSettings|DividesOtherData).*"
+WARNING_OF_A_DIFFERENCE = "(?:ContinuesOtherExperiment|PeerHasOtherSettings).*"
 
 #: How a newcomer differs, and its error or warnings. They are no parameters, because all cases
 #: share one relay and one running worker.
@@ -34,11 +32,15 @@ VERDICTS = [
     ({"levels": 127}, "^$"),
     ({"levels": 7}, "^$"),
     ({"folder": "/mnt/b"}, "^$"),
-    ({"shift": 1}, "^DividesOtherData.*chat template.*PYTHONHASHSEED"),
+    ({"date": "Monday, 1 February"}, "^$"),
+    ({"shift": 1}, "refused.*its data \\('label' in 32 of 32.*--run NAME.*--accept-other-data"),
+    ({"scale": 2}, "refused.*its data \\('input'"),
+    ({"shift": 1, "accepts": True}, "^PeerHasOtherSettings.*its data"),
+    ({"shift": 1, "accepts": True, "seed": 2}, "refused.*its frozen weights"),
 ]
 
 
-def test_a_newcomer_is_refused_by_name_unless_only_its_machine_or_its_data_differ(
+def test_a_newcomer_is_refused_by_name_unless_only_its_machine_or_its_date_differ(
     outages, tmp_path
 ):
     team = outages.relay(tmp_path)
@@ -60,15 +62,7 @@ def test_a_checkpoint_alone_tells_that_the_data_have_changed(outages, tmp_path):
     team.start(1, enter, {"scale": 2, "resumes": True})
     error, warnings = team.result(1)
     assert error is None
-    assert re.search("DividesOtherData.*an earlier worker", warnings)
-
-
-@pytest.mark.parametrize("kind", [dict, types.SimpleNamespace])
-def test_samples_with_other_numbers_of_tokens_have_the_same_fields_and_so_are_compared(kind):
-    short = fields_of(kind(input_ids=[1, 2]))
-    long = fields_of(kind(input_ids=[1, 2, 3]))
-    assert long.keys() == short.keys()
-    assert long != short
+    assert re.search("ContinuesOtherExperiment.*its data", warnings)
 
 
 @returns_warnings
@@ -80,8 +74,10 @@ def enter(me, change):
                 noise=os.urandom(4),
                 label=(number + change.get("shift", 0)) % 4,
                 path=f"{change.get('folder', 'data')}/{number}.png",
+                prompt=f"Today is {change.get('date', '31 January')}. What is {number}?",
             )
 
+    os.environ["DPWA_RUN_ACCEPT_OTHER_DATA"] = "1" if change.get("accepts") else "0"
     torch.manual_seed(change.get("seed", 1))
     dtype = change.get("dtype", torch.float32)
     net = nn.ModuleDict(

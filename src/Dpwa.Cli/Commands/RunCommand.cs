@@ -57,6 +57,7 @@ internal sealed class RunCommand : DpwaCommand
     private readonly Option<double?> _lrFactor = Value<double?>(
         "--lr-factor", "X", "Factor for the learning rate. [default: depends on the workers]")
         .AtLeast(0.01).AtMost(100);
+    private readonly Option<bool> _otherData = Flag("--accept-other-data", "Take part in the run even if its data differ.");
     private readonly Option<bool> _anyway =
         Flag("--continue-anyway", "Take part in the run even if its settings, frozen weights or data differ, or it is suspended.");
     private readonly Option<bool> _estimate =
@@ -96,7 +97,7 @@ internal sealed class RunCommand : DpwaCommand
         _command.Validators.Add(RejectMisplacedToken);
         Add(_command);
         AddGroup("Workers", _workers, _torchrun.PerMachine, _gpus, _config, _names, _torchrun.Module);
-        AddGroup("Training", _method, _lrFactor, _maxUpload, _anyway, _estimate);
+        AddGroup("Training", _method, _lrFactor, _maxUpload, _otherData, _anyway, _estimate);
         AddGroup("Several machines", _joining.All);
         AddGroup("Processes", _detach, _restart, _grace, _noPin, _noStagger);
         AddGroup("Output", _logs, _verbose, _json);
@@ -279,7 +280,8 @@ internal sealed class RunCommand : DpwaCommand
             PrefersExecutable = _typed.HasDashes || _torchrun.AvoidsPython(arguments),
             IsStandalone = isStandalone,
             Overrides = new SettingOverrides(
-                arguments.GetValue(_method), arguments.GetValue(_maxUpload), arguments.GetValue(_lrFactor), arguments.GetValue(_anyway)),
+                arguments.GetValue(_method), arguments.GetValue(_maxUpload), arguments.GetValue(_lrFactor), arguments.GetValue(_anyway),
+                arguments.GetValue(_otherData)),
             GpusPerWorker = arguments.GetValue(_gpus),
         };
     }

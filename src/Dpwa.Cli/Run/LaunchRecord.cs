@@ -27,7 +27,6 @@ internal sealed record LaunchRecord(string RunId, ProcessIdentity Supervisor, do
 
     private const string Entry = "run.json";
     private const string StoppingEntry = "stopping";
-    private const string StopCommandEntry = "stop-command";
 
     /// <summary>Gets the full path of the log directory on the run's machine.</summary>
     public string? Logs { get; init; }
@@ -55,10 +54,6 @@ internal sealed record LaunchRecord(string RunId, ProcessIdentity Supervisor, do
     /// <summary>Gets whether the run has already asked its workers to exit.</summary>
     [JsonIgnore]
     public bool IsStopping => Reports?.Has(StoppingEntry) ?? false;
-
-    /// <summary>Gets whether the user has run <c>dpwa stop</c>, whose signal looks like a preemption.</summary>
-    [JsonIgnore]
-    public bool HasStopCommand => Reports?.Has(StopCommandEntry) ?? false;
 
     /// <summary>Gets the folder that this launch shares with its workers, but not with those of a killed launch; null if none.</summary>
     [JsonIgnore]
@@ -107,9 +102,6 @@ internal sealed record LaunchRecord(string RunId, ProcessIdentity Supervisor, do
 
     /// <summary>Sets <see cref="IsStopping"/>. The entry is empty, so that it needs no space on a disk that may be full.</summary>
     public void MarkStopping() => Reports?.TryWrite(StoppingEntry, "");
-
-    /// <summary>Sets <see cref="HasStopCommand"/>.</summary>
-    public void MarkStopCommand() => Reports?.TryWrite(StopCommandEntry, "");
 
     public string ToJson() => JsonSerializer.Serialize(this, JsonTypes.Default.LaunchRecord);
 

@@ -54,7 +54,6 @@ internal static class LaunchStopper
                 + "To kill them now, run 'dpwa stop --grace 0'.");
         }
 
-        if (!run.IsOver) run.MarkStopCommand();
         StopOutcome outcome = run.IsOver
             ? await CleanUpAsync(processes, grace ?? runGrace)
             : await StopSupervisorAsync(run, processes, grace, say);

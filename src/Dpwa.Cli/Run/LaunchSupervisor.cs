@@ -197,9 +197,5 @@ internal sealed class LaunchSupervisor(
             Show(new Notice("stoppedByUser", $"{DpwaJoinException.StoppedBy(await run.Stopped).Message} {HowToContinue(run)}"));
         else if (run.RelayHasModel && signals.ExitCode is not null)
             Show(Notice.Waiting("Run the same command to continue from a live worker, or from the relay's copy."));
-
-        // SIGTERM alone may be a preemption, after which a replacement must be admitted even if its data differ.
-        bool isStoppedByUser = group.StopSignal == Libc.SigInt || directory.Record.HasStopCommand || run.Stopped.IsCompleted;
-        if (isStoppedByUser) await run.ReportUserStopAsync();
     }
 }

@@ -4,24 +4,29 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp.Binding;
 
 /// <summary>
-/// Detects tensors that change although they are not averaged, such as an EMA teacher, by sampling them at steps 1, 2, 4, 8 and so on.
+/// Detects tensors that change although they are not averaged, such as an EMA teacher. It samples them at steps 1, 2, 4, 8 and so on,
+/// and then at a fixed interval.
 /// </summary>
-/// <param name="tensors">Returns the model's present tensors of that kind.</param>
-/// <param name="names">The names of those to watch.</param>
-internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>> tensors, IEnumerable<string> names) : IDisposable
+/// <param name="tensors">Returns the tensors to watch, as the model has them now.</param>
+internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>> tensors) : IDisposable
 {
+    private const int MaxInterval = 1024;
+
     private const int Samples = 64;
 
     /// <summary>A prime, so that the samples of a matrix do not lie in one column.</summary>
     private const long Spread = 2654435761;
 
-    private readonly HashSet<string> _names = [.. names];
     private readonly Dictionary<string, Reading> _samples = new(StringComparer.Ordinal);
     private readonly LateRead _read = new();
 
     /// <summary>The tensors whose samples were read last.</summary>
     private readonly List<(string Name, ScalarType Type)> _sampled = [];
     private long _steps;
+    private bool _hasFound;
+
+    /// <summary>Whether a tensor may lack its first sample, or has only that, so that the next step should check.</summary>
+    private bool _isPending;
 
     /// <summary>Counts a step. Returns the result of <see cref="Changed"/> if a check is due.</summary>
     /// <param name="isLate">true to return it in the next step instead, which does not wait for the device.</param>
@@ -29,14 +34,14 @@ internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>
     {
         _steps++;
         IReadOnlyList<string> changed = Compare();
-        bool isDue = long.IsPow2(_steps) || _samples.Count == 0;
+        bool isDue = long.IsPow2(_steps) || _steps % MaxInterval == 0 || _isPending;
         if (changed.Count > 0 || !isDue)
             return changed;
         StartRead(isLate);
         return isLate ? [] : Compare();
     }
 
-    /// <summary>Returns the names of those that have changed since the last check. The first finding ends the checks.</summary>
+    /// <summary>Returns the names of those that have changed since their first check. The first finding ends the checks.</summary>
     public IReadOnlyList<string> Changed()
     {
         if (Compare() is [_, ..] changed)
@@ -50,7 +55,11 @@ internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>
     {
         _read.Take();
         _samples.Clear();
+        CheckNext();
     }
+
+    /// <summary>Makes the next step check, because the model may have other tensors.</summary>
+    public void CheckNext() => _isPending = true;
 
     public void Dispose() => _read.Dispose();
 
@@ -71,7 +80,8 @@ internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>
 
     private void StartRead(bool isLate)
     {
-        if (_names.Count == 0)
+        _isPending = false;
+        if (_hasFound)
             return;
         using DisposeScope scope = NewDisposeScope();
         List<Tensor> samples = [];
@@ -79,7 +89,7 @@ internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>
         _sampled.Clear();
         foreach ((string name, Tensor tensor) in tensors())
         {
-            if (!_names.Contains(name) || tensor.requires_grad || SampleOnDevice(tensor) is not { } sample)
+            if (SampleOnDevice(tensor) is not { } sample)
                 continue;
             device ??= sample.device;
             samples.Add(sample.to(device).to(ScalarType.Float64));
@@ -88,11 +98,9 @@ internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>
 
         if (samples.Count > 0)
             _read.Start(cat(samples));
-        else if (_samples.Count == 0)
-            _names.Clear();
     }
 
-    /// <summary>Compares the samples that are on their way, if there are any, with the last ones.</summary>
+    /// <summary>Compares the samples that are on their way, if there are any, with the first ones.</summary>
     private IReadOnlyList<string> Compare()
     {
         if (_read.Take() is not { } all)
@@ -101,19 +109,30 @@ internal sealed class FrozenWatch(Func<IEnumerable<(string Name, Tensor Tensor)>
         foreach (((string name, ScalarType type), double[] values) in _sampled.Zip(all.Chunk(Samples)))
         {
             var reading = new Reading(type, values);
-            if (_samples.TryGetValue(name, out Reading old) && reading.HasChangedSince(old))
+            if (!_samples.TryGetValue(name, out Reading old) || old.Type != type)
+            {
+                _samples[name] = reading;
+                _isPending = true;
+            }
+            else if (reading.HasChangedSince(old))
+            {
                 changed.Add(name);
-            _samples[name] = reading;
+            }
         }
 
-        if (changed.Count > 0)
-            _names.Clear();
+        _hasFound |= changed.Count > 0;
         return changed;
     }
 
     private readonly record struct Reading(ScalarType Type, double[] Values)
     {
-        /// <summary>A conversion to another type may round the values, but does not count as a change.</summary>
-        public bool HasChangedSince(Reading old) => Type == old.Type && !Values.SequenceEqual(old.Values);
+        /// <summary>The share of the largest value that rounding can explain, as in a conversion to bfloat16 and back.</summary>
+        private double Rounding => Type == ScalarType.BFloat16 ? 0.03 : 0.004;
+
+        public bool HasChangedSince(Reading old)
+        {
+            double rounding = Rounding * old.Values.Where(double.IsFinite).Select(Math.Abs).DefaultIfEmpty().Max();
+            return Values.Zip(old.Values).Any(pair => Math.Abs(pair.First - pair.Second) > rounding);
+        }
     }
 }

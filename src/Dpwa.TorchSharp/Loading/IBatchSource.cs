@@ -13,7 +13,7 @@ internal interface IBatchSource : IDisposable
     /// <exception cref="ArgumentException">The length does not fit the data.</exception>
     PlanRequest PreparePlan(int? epochs, long? steps, DpwaTrainingOptions options);
 
-    /// <summary>If the workers divide the data, gives the engine their hashes and prepares to read them.</summary>
+    /// <summary>If the workers divide the data, gives the engine some samples and prepares to read them.</summary>
     void PrepareData(Worker worker);
 }
 

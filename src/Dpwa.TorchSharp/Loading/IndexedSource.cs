@@ -8,7 +8,7 @@ namespace Dpwa.TorchSharp.Loading;
 /// <summary>Data whose items can be read in any order.</summary>
 internal abstract class IndexedSource(long count, int batchSize, bool shuffles) : IBatchSource
 {
-    /// <summary>The number of samples that are compared. It finds a change in a tenth of them 97 times in 100.</summary>
+    /// <summary>The number of samples that are compared. It finds other labels in a tenth of them 97 times in 100.</summary>
     private const int Compared = 32;
 
     private bool _isDivided;
@@ -24,8 +24,11 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
     {
         if (!_isDivided || worker.View.WorldSize == 1)
             return;
-        StableHash content = SampleHashes.OfTwoReads(() => Enumerable.Range(0, Compared).Select(Read), mustVary: false);
-        worker.Program.Data = worker.Program.Data with { Order = shuffles ? 1u : 2u, Content = content };
+        worker.Program.Data = worker.Program.Data with { Order = shuffles ? 1u : 2u };
+        float[][] order = [.. Enumerable.Range(0, Compared).Select(position => new float[] { IndexAt(position) })];
+        worker.Program.SetSamples([.. SampleFields.Repeatable(Read(), Read()), new DataField("order", IsNumeric: false, order)]);
+
+        long IndexAt(int position) => shuffles ? Shuffled(position, seed: 0) : position;
     }
 
     public void Dispose()
@@ -44,9 +47,12 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
 
     protected abstract object? ItemAt(long index);
 
-    private Dictionary<string, uint> Read(int position)
-    {
-        using IDisposable scope = NewDisposeScope();
-        return SampleHashes.FieldsOf(ItemAt(Shuffled(position, seed: 0)));
-    }
+    private Dictionary<string, SampleFields.Elements>[] Read() =>
+    [
+        .. Enumerable.Range(0, (int)Math.Min(count, Compared)).Select(position =>
+        {
+            using IDisposable scope = NewDisposeScope();
+            return SampleFields.Of(ItemAt(Shuffled(position, seed: 0)));
+        }),
+    ];
 }

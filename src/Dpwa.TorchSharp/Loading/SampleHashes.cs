@@ -12,10 +12,9 @@ namespace Dpwa.TorchSharp.Loading;
 
 /// <summary>Hashes by which workers compare samples and tensors that should be equal.</summary>
 /// <remarks>
-/// Workers that divide a data set must all have the same one, but random augmentation changes a sample in each read. So a
-/// sample is split into <i>fields</i>: its tensors, numbers and strings, each under a path such as <c>/0/label</c>. Only
-/// the fields that two local reads agree on are hashed. The batch sources do this for their data, and
-/// <see cref="TensorComparison"/> for frozen tensors. The class has no state.
+/// A sample is split into <i>fields</i>: its tensors, numbers and strings, each under a path such as <c>/0/label</c>. Only the fields
+/// that two local reads agree on are hashed. <see cref="StreamSource{TItem, TBatch}"/> does this to find out whether its stream
+/// repeats itself, and <see cref="TensorComparison"/> for frozen tensors. The class has no state.
 /// </remarks>
 internal static class SampleHashes
 {
@@ -25,15 +24,10 @@ internal static class SampleHashes
     /// <summary>The depth to which objects are searched.</summary>
     private const int MaxDepth = 4;
 
-    /// <summary>
-    /// Hashes the fields that are equal in two reads of the same items, which leaves out whatever is augmented at random.
-    /// </summary>
-    /// <param name="read">Returns the fields of each item.</param>
+    /// <summary>Hashes the fields that are equal in two reads of the same items.</summary>
+    /// <param name="first">The fields of each item in one read.</param>
+    /// <param name="second">The same in another read.</param>
     /// <param name="mustVary">true to leave out fields that are equal in all items, because they say nothing about the order.</param>
-    public static StableHash OfTwoReads(Func<IEnumerable<Dictionary<string, uint>>> read, bool mustVary) =>
-        OfStable([.. read()], [.. read()], mustVary);
-
-    /// <summary>Hashes the fields that are equal in two reads.</summary>
     public static StableHash OfStable(Dictionary<string, uint>[] first, Dictionary<string, uint>[] second, bool mustVary = false)
     {
         IEnumerable<string> names = first.SelectMany(item => item.Keys).Distinct().Order(StringComparer.Ordinal);
@@ -55,20 +49,19 @@ internal static class SampleHashes
     }
 
     /// <summary>Returns a hash of each tensor, number and string in a sample, by its path.</summary>
-    public static Dictionary<string, uint> FieldsOf(object? sample)
+    public static Dictionary<string, uint> FieldsOf(object? sample) => FieldsOf(sample, TryHashField);
+
+    /// <summary>Splits a sample into the largest parts that a function can read, and returns its results by their paths.</summary>
+    public static Dictionary<string, T> FieldsOf<T>(object? sample, Func<object?, T?> tryRead)
+        where T : struct
     {
-        Dictionary<string, uint> fields = [];
-        AddFields(fields, sample, path: "", MaxDepth, TryHashField);
+        Dictionary<string, T> fields = [];
+        AddFields(fields, sample, path: "", MaxDepth, tryRead);
         return fields;
     }
 
     /// <summary>Returns a hash that is equal for two batches only if they have the same tensor objects, with the same values.</summary>
-    public static uint IdentityOf(object? batch)
-    {
-        Dictionary<string, uint> objects = [];
-        AddFields(objects, batch, path: "", MaxDepth, TryHashObject);
-        return Of(objects.Concat(FieldsOf(batch)));
-    }
+    public static uint IdentityOf(object? batch) => Of(FieldsOf(batch, TryHashObject).Concat(FieldsOf(batch)));
 
     /// <summary>Returns a hash of the invariant text of some values.</summary>
     public static uint Of<T>(IEnumerable<T> values)
@@ -77,12 +70,13 @@ internal static class SampleHashes
         return XxHash32.HashToUInt32(Encoding.UTF8.GetBytes(text));
     }
 
-    /// <summary>Adds a value as one field if it can be hashed as a whole, and otherwise adds its parts.</summary>
-    private static void AddFields(Dictionary<string, uint> fields, object? value, string path, int depth, Func<object?, uint?> tryHash)
+    /// <summary>Adds a value as one field if it can be read as a whole, and otherwise adds its parts.</summary>
+    private static void AddFields<T>(Dictionary<string, T> fields, object? value, string path, int depth, Func<object?, T?> tryRead)
+        where T : struct
     {
-        if (tryHash(value) is { } hash)
+        if (tryRead(value) is { } field)
         {
-            fields[path] = hash;
+            fields[path] = field;
             return;
         }
 
@@ -91,7 +85,7 @@ internal static class SampleHashes
 
         List<(string Name, object? Value)> parts = [.. PartsOf(value).Take(MaxElements)];
         foreach ((string name, object? part) in parts)
-            AddFields(fields, part, $"{path}/{name}", depth - 1, tryHash);
+            AddFields(fields, part, $"{path}/{name}", depth - 1, tryRead);
     }
 
     /// <summary>Hashes a tensor or an array of numbers by its reference, and any other field by its value.</summary>

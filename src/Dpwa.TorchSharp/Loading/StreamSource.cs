@@ -40,8 +40,9 @@ internal sealed class StreamSource<TItem, TBatch>(
     {
         if (_ownBatches is not null)
             return;
-        StableHash content = SampleHashes.OfTwoReads(
-            () => Open(shard: 0, count: 1).Take(IBatchSource.Probed).Select(item => SampleHashes.FieldsOf(item)), mustVary: true);
+        Probe first = ReadFirstItems(), second = ReadFirstItems();
+        worker.Program.SetSamples(SampleFields.Repeatable(first.Elements, second.Elements));
+        StableHash content = SampleHashes.OfStable(first.Hashes, second.Hashes, mustVary: true);
         worker.Program.Data = worker.Program.Data with { Content = content };
         _share = new StreamShare<TItem>(Open, differs: () => worker.Program.Data = worker.Program.Data with { Content = default });
     }
@@ -77,6 +78,14 @@ internal sealed class StreamSource<TItem, TBatch>(
         return _ownBatches.MoveNext() ? _ownBatches.Current : [];
     }
 
+    private Probe ReadFirstItems()
+    {
+        // A stream may reuse an item's memory for the next one, so each is read at once.
+        var items = Open(shard: 0, count: 1).Take(IBatchSource.Probed)
+            .Select(item => (Hashes: SampleHashes.FieldsOf(item), Elements: SampleFields.Of(item))).ToList();
+        return new Probe([.. items.Select(item => item.Hashes)], [.. items.Select(item => item.Elements)]);
+    }
+
     /// <summary>Deals the shards out to a number of groups, and returns the items of one. A single group is the whole stream.</summary>
     private IEnumerable<TItem> Open(int shard, int count) => shards.Where((_, index) => index % count == shard).SelectMany(items => items);
 
@@ -96,4 +105,7 @@ internal sealed class StreamSource<TItem, TBatch>(
                 throw new InvalidOperationException("The stream has no items in this pass. It must be possible to enumerate it again.");
         }
     }
+
+    /// <summary>The fields of the first items in one read.</summary>
+    private sealed record Probe(Dictionary<string, uint>[] Hashes, Dictionary<string, SampleFields.Elements>[] Elements);
 }

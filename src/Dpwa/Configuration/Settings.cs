@@ -76,6 +76,7 @@ internal static class Settings
                 Switch("repeat_lost_samples", o => o.RepeatLostSamples, (o, v) => o with { RepeatLostSamples = v }),
                 Switch("keep_old_gaps", o => o.KeepOldGaps, (o, v) => o with { KeepOldGaps = v }),
                 Switch("experiment_check", o => o.ExperimentCheck, (o, v) => o with { ExperimentCheck = v }),
+                Switch("data_check", o => o.DataCheck, (o, v) => o with { DataCheck = v }),
                 Switch("async_staging", o => o.AsyncStaging, (o, v) => o with { AsyncStaging = v }),
                 Switch("parallel_visits", o => o.ParallelVisits, (o, v) => o with { ParallelVisits = v })),
             new(), o => o.Policies, (o, v) => o with { Policies = v },

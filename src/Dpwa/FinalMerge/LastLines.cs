@@ -85,7 +85,7 @@ internal static class LastLines
         if (run.HasSlowLink)
             yield return "On such a network, one machine may learn as much in that time.";
         if (run.HasMixedData)
-            yield return $"The workers' data differed, so check the model. Likely causes: {Wording.Current.CausesOfOtherData}.";
+            yield return "The workers' data differed, so check the model.";
         if (run.SilenceWarning is { } warning)
             yield return warning;
     }

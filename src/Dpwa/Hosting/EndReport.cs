@@ -35,7 +35,7 @@ internal sealed class EndReport(
         Ledger ledger = ledgers.LiveLedger(new Ledger());
         RunSummary summary = Summaries.Of(members, context.Peers.Names, ledger, end.Result, endedBy, totals) with
         {
-            HasMixedData = data.HaveDiffered(members),
+            HasMixedData = heartbeats.Experiments.HasMixedData,
             WhyCoverageIsUnknown = data.WhyCoverageIsUnknown(members, ledger.Plan.Terms.Data),
             HasSpareRanks = context.Options.HasToken,
             KeptAs = context.Peers.Relay is { Keeps: true } ? context.Options.Run : null,

@@ -20,6 +20,9 @@ internal sealed class ProgramState(Handover handover, Heartbeats heartbeats, Ses
     /// <inheritdoc cref="ExperimentCheck.Set"/>
     public void SetFingerprints(IEnumerable<Fingerprint> fingerprints) => handover.Experiment.Set(fingerprints);
 
+    /// <inheritdoc cref="ExperimentCheck.SetData"/>
+    public void SetSamples(IEnumerable<DataField> fields) => handover.Experiment.SetData(fields);
+
     /// <inheritdoc cref="Handover.Publish"/>
     public void Publish(ProgramPart part, string text) => handover.Publish(part, text);
 

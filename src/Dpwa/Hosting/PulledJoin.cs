@@ -33,7 +33,7 @@ internal sealed class PulledJoin(
 
         long step = (long)run.Info.Clock;
         ledgers.Restore(new CheckpointState(run.Info.Clock, step), run.Ledger);
-        handover.Apply(run.Manifest.Run with { Datasets = [] }, isLive: false);
+        handover.Apply(run.Manifest.Run, isLive: false);
 
         // With other data, the program has a plan of its own, which the model has not completed.
         loop.Progress.Refresh();

@@ -35,7 +35,7 @@ internal sealed class WorkerParts
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
         Sessions = new(endpoint, Heartbeats, Ledgers, start.Store);
         Tasks = new(endpoint, waiter);
-        Handover = new(endpoint, transport: endpoint, Heartbeats, Ledgers, () => Sessions.Current.Data)
+        Handover = new(endpoint, transport: endpoint, Heartbeats, Ledgers)
         {
             LatestTraining = start.Memory?.LatestBeforeRestart ?? 0,
         };

@@ -8,21 +8,22 @@ namespace Dpwa.Join;
 /// <summary>Holds the fingerprints of this worker, and compares them with those of a run whose model it would continue.</summary>
 /// <remarks>
 /// A user may change the program and start it under the name of an earlier run, whose model would then replace the new
-/// one. To notice that, each worker has <see cref="Fingerprint"/> samples of its setup, such as its learning rates and
-/// frozen weights. A join first calls <see cref="RefusalBy"/>, and then <see cref="Accept"/> if there is no refusal.
+/// one. To notice that, each worker has <see cref="Fingerprint"/> samples of its setup, such as its learning rates,
+/// frozen weights and data. A join first calls <see cref="RefusalBy"/>, and then <see cref="Accept"/> if there is no refusal.
 /// From <see cref="Declare"/> on, <see cref="PeerExperiments"/> makes the same comparison with each live peer.
 /// </remarks>
-internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbeats, Func<DataCheck> currentData)
+internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbeats)
 {
     /// <summary>Below this fraction of its plan, a run whose model is lost may begin again.</summary>
     private const double MinKeptProgress = 0.05;
 
     public const string StartAnew = "To start anew, choose another name with 'dpwa run --run NAME'";
 
-    /// <summary>The end of a message that has advised <c>--continue-anyway</c>, for users who cannot pass that.</summary>
-    private static readonly string WithoutLauncher =
-        StandardError.LauncherLogs is null ? ". Without 'dpwa run', set 'policies: {experiment_check: false}' in dpwa.yaml" : "";
+    /// <summary>The most fields of the data that are compared, so that the other fingerprints have room.</summary>
+    private const int MaxFields = 16;
 
+    private Fingerprint[] _program = [];
+    private Fingerprint[] _data = [];
     private volatile Fingerprint[] _ownFingerprints = FingerprintsOf(context.Options);
     private volatile Fingerprint[] _runFingerprints = [];
 
@@ -40,7 +41,8 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
             // A peer would take the engine's few fingerprints for all that the run has, although the program's are still to come.
             if (!KnowsProgram && heartbeats.Experiments.Own is null)
                 return [];
-            return heartbeats.Experiments.EnforcedByPeer?.Fingerprints ?? _ownFingerprints;
+            Fingerprint[] own = AcceptsOtherData ? WithoutData(_ownFingerprints) : _ownFingerprints;
+            return heartbeats.Experiments.EnforcedByPeer?.Fingerprints ?? own;
         }
     }
 
@@ -62,39 +64,42 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     /// <summary>Whether a run's description can refuse this worker. With a checkpoint, only a live peer can.</summary>
     private bool IsStrict => context.Options.Policies.ExperimentCheck && !HasCheckpoint;
 
-    /// <summary>Returns the reason for a refusal, with the ways out.</summary>
-    /// <param name="other">The peer or the run from which this worker differs.</param>
-    /// <param name="differences">The differences.</param>
-    /// <param name="hasToken">Whether the run has a token, and so a name.</param>
-    public static string Refusal(string other, ExperimentDifferences differences, bool hasToken)
-    {
-        string anew = hasToken ? $"{StartAnew}. " : "";
-        return $"it differs from {other} in {differences.Describe()}. Use the same program and settings on every machine. {anew}"
-            + $"If the difference is intended, add --continue-anyway{WithoutLauncher}";
-    }
+    private int Training => heartbeats.Id.Number;
+
+    private bool AcceptsOtherData => !context.Options.Policies.DataCheck;
+
+    public static Fingerprint[] WithoutData(Fingerprint[] fingerprints) => [.. fingerprints.Where(one => !one.IsData)];
 
     /// <summary>Returns true if a run with this part of its plan must not begin again by accident; otherwise, false.</summary>
     public static bool IsWorthKeeping(double progress) => progress >= MinKeptProgress;
 
-    /// <summary>Replaces the fingerprints of the program.</summary>
+    /// <summary>Replaces the fingerprints of the program's optimizer and model.</summary>
     public void Set(IEnumerable<Fingerprint> program)
     {
-        IEnumerable<Fingerprint> all = FingerprintsOf(context.Options).Concat(program.Where(one => one.IsComparable));
-        _ownFingerprints = [.. all.Take(Fingerprint.MaxCount)];
+        _program = [.. program.Where(one => one.IsComparable)];
         KnowsProgram = true;
-        if (heartbeats.Experiments.Own is not null)
-            heartbeats.Experiments.Own = ExperimentForPeers();
+        UpdateOwn();
+    }
+
+    /// <summary>Replaces the fingerprints of the data that the workers divide.</summary>
+    public void SetData(IEnumerable<DataField> fields)
+    {
+        _data = [.. fields.Select(one => one.ToFingerprint()).OfType<Fingerprint>().Where(one => one.IsComparable).Take(MaxFields)];
+        UpdateOwn();
     }
 
     /// <summary>Lets the peers compare their experiments with this one. Call it before this worker exchanges weights.</summary>
-    public void Declare() => heartbeats.Experiments.Own ??= ExperimentForPeers();
+    public void Declare()
+    {
+        if (heartbeats.Experiments.Own is not null)
+            return;
+        heartbeats.Experiments.Own = ExperimentForPeers();
+        Warn(DifferencesFrom([.. Restored.Where(one => one.IsData)]));
+    }
 
     /// <summary>Returns true if the experiment of a manifest is incompatible with this worker's; otherwise, false.</summary>
-    public bool ConflictsWith(Manifest run)
-    {
-        ExperimentDifferences differences = DifferencesFrom(run.Run.Fingerprints);
-        return context.Options.Policies.ExperimentCheck && differences.AreIncompatible(context.Options.HasToken, heartbeats.Id.Number);
-    }
+    public bool ConflictsWith(Manifest run) =>
+        context.Options.Policies.ExperimentCheck && DifferencesFrom(run.Run.Fingerprints).AreIncompatible(Training, AcceptsOtherData);
 
     /// <summary>Returns why this worker must not join a run; null if it may.</summary>
     public string? RefusalBy(Manifest run)
@@ -120,7 +125,7 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         string anew = context.Options.HasToken ? $". {StartAnew}" : "";
         return "that run was stopped before its end, for example by a time limit, and the program has loaded none of its checkpoints. "
             + $"Resume from its last checkpoint, or add --continue-anyway to {otherwise}. "
-            + $"If only another machine has the checkpoint, start that one first{anew}{WithoutLauncher}";
+            + $"If only another machine has the checkpoint, start that one first{anew}{ExperimentRefusal.WithoutLauncher}";
     }
 
     /// <summary>Returns why a run's final model does not belong in this program's model; null if it does.</summary>
@@ -146,11 +151,12 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     /// <remarks>A user who chooses to continue with differences redefines the run, unless it has live workers.</remarks>
     public void Accept(Fingerprint[] run, bool isLive)
     {
-        string text = DifferencesFrom(run).Describe();
-        if (text is not "")
-            context.Log.Once("other experiment", text)?.ContinuesOtherExperiment(text);
-        bool redefinesRun = text is not "" && !isLive && !IsStrict;
-        _runFingerprints = redefinesRun ? [] : run;
+        ExperimentDifferences differences = DifferencesFrom(run);
+        Warn(differences);
+        if (!isLive && !IsStrict && differences.Describe() is not "")
+            _runFingerprints = [];
+        else
+            _runFingerprints = !isLive && differences.HasOtherData ? WithoutData(run) : run;
     }
 
     /// <summary>Returns the fingerprints that every worker has, whatever its adapter. A larger island has a larger batch.</summary>
@@ -160,31 +166,28 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         new Fingerprint(FingerprintKind.Batch, "ranks", [options.Ranks]),
     ];
 
+    private void UpdateOwn()
+    {
+        _ownFingerprints = [.. FingerprintsOf(context.Options).Concat(_data).Concat(_program).Take(Fingerprint.MaxCount)];
+        if (heartbeats.Experiments.Own is not null)
+            heartbeats.Experiments.Own = ExperimentForPeers();
+    }
+
     private string? RefusalForDifferences(Manifest run)
     {
-        if (!IsStrict)
+        // With a checkpoint, the user has chosen to continue with other settings or data. The run's weights fit no other base model.
+        ExperimentDifferences differences = DifferencesFrom(run.Run.Fingerprints);
+        if (!ConflictsWith(run) || (HasCheckpoint && !differences.HasOtherBase(Training)))
             return null;
-        if (ConflictsWith(run))
-            return Refusal("that run", DifferencesFrom(run.Run.Fingerprints), context.Options.HasToken);
-        if (!context.Options.HasToken || !currentData().IsNewTo(run.Run))
-            return null;
+        return ExperimentRefusal.Explain("that run", differences, Training, context.Options);
+    }
 
-        const string difference = "it differs from that run in its data or their order";
-        string cause = $"If the experiment is the same, and {Wording.Current.HarmlessDataChange}";
-        if (run.Offer.IsFinal)
-        {
-            return $"{difference}, and that run has ended. {StartAnew}. {cause}, add --continue-anyway to save that run's final model"
-                + WithoutLauncher;
-        }
-
-        if (run is { IsOrphaned: true, WasStoppedByUser: true })
-        {
-            return $"{difference}, and that run was stopped with Ctrl-C or 'dpwa stop'. {StartAnew}. {cause}, add --continue-anyway"
-                + WithoutLauncher;
-        }
-
-        // The same command can produce other data on another day or machine, and an unattended run must not die out for that.
-        return null;
+    private void Warn(ExperimentDifferences differences)
+    {
+        if (differences.HasOtherData)
+            heartbeats.Experiments.HasMixedData = true;
+        if (differences.Describe() is { Length: > 0 } text)
+            context.Log.Once("other experiment", text)?.ContinuesOtherExperiment(text);
     }
 
     private ExperimentDifferences DifferencesFrom(Fingerprint[] run) => new(_ownFingerprints, run);
@@ -192,13 +195,14 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     private Experiment ExperimentForPeers()
     {
         IEnumerable<Fingerprint> fingerprints = _ownFingerprints;
-        if (Restored is not [] && DifferencesFrom(Restored).IsEmpty)
+        if (Restored is not [] && DifferencesFrom(WithoutData(Restored)).IsEmpty)
         {
             // The checkpoint knows the initial settings that loading it has overwritten, and which frozen tensors stay constant.
             IEnumerable<Fingerprint> settings = fingerprints.Where(one => one.Kind != FingerprintKind.FrozenWeights);
-            fingerprints = Restored.Where(one => one.IsComparable).UnionBy(settings, one => one.Key).Take(Fingerprint.MaxCount);
+            IEnumerable<Fingerprint> restored = WithoutData(Restored).Where(one => one.IsComparable);
+            fingerprints = _data.Concat(restored).UnionBy(settings, one => one.Key).Take(Fingerprint.MaxCount);
         }
 
-        return new Experiment([.. fingerprints], context.Options.Policies.ExperimentCheck);
+        return new Experiment([.. fingerprints], context.Options.Policies.ExperimentCheck, AcceptsOtherData);
     }
 }

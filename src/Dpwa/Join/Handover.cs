@@ -14,8 +14,7 @@ namespace Dpwa.Join;
 /// <see cref="Publish"/>, and collects what has arrived with <see cref="Take"/>. A background fetch may deliver text at
 /// any time, so it is handed over atomically.
 /// </remarks>
-internal sealed class Handover(
-    WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaLedgers ledgers, Func<DataCheck> currentData)
+internal sealed class Handover(WorkerContext context, ITransport transport, Heartbeats heartbeats, ReplicaLedgers ledgers)
 {
     /// <summary>The maximum length of a <see cref="ProgramPart"/>.</summary>
     private const int MaxPartLength = 1 << 20;
@@ -26,7 +25,7 @@ internal sealed class Handover(
     /// <summary>The text that the program has yet to take, with the same indices.</summary>
     private readonly string?[] _receivedParts = [null, null];
 
-    public ExperimentCheck Experiment { get; } = new(context, heartbeats, currentData);
+    public ExperimentCheck Experiment { get; } = new(context, heartbeats);
 
     public RollbackCheck Rollback => Experiment.Rollback;
 
@@ -57,8 +56,8 @@ internal sealed class Handover(
         var run = new RunDescription(heartbeats.Header, heartbeats.Lifetime.Counts(), fingerprints) { Origin = Rollback.Origin };
 
         // A training that begins from the checkpoint of a final model is a new run, which may well have other data.
-        if (!isForCheckpoint || run.Header.Run.Precedence != RunPrecedence.Ended)
-            run = run with { Datasets = currentData().Datasets };
+        if (isForCheckpoint && run.Header.Run.Precedence == RunPrecedence.Ended)
+            run = run with { Fingerprints = ExperimentCheck.WithoutData(fingerprints) };
         if (isForCheckpoint)
             return run with { Header = run.Header.Run.IsResumable ? run.Header : default };
         return run with
@@ -76,9 +75,6 @@ internal sealed class Handover(
     public void Apply(RunDescription run, bool isLive, bool hasWeights = true)
     {
         heartbeats.Lifetime.Restore(run.Members);
-        foreach (StableHash dataset in run.Datasets)
-            currentData().Remember(dataset);
-
         Receive(ProgramPart.History, run.History);
         if (hasWeights)
             Receive(ProgramPart.Schedules, run.Schedules);

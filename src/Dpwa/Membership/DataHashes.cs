@@ -16,7 +16,7 @@ internal readonly record struct StableHash(uint Parts, uint Values)
 /// <summary>Hashes by which workers compare their data and the tensors that they do not average. 0 is unknown.</summary>
 /// <param name="FirstBatches">The inputs of the first steps, which should differ.</param>
 /// <param name="Order">The order of the samples that the workers divide, which should be equal.</param>
-/// <param name="Content">A few of these samples, which should be equal.</param>
+/// <param name="Content">The first items of a stream; <c>default</c> if it differs each time it is read.</param>
 /// <param name="Frozen">The tensors that are neither trained nor averaged, which should be equal.</param>
 internal readonly record struct DataHashes(uint FirstBatches, uint Order, StableHash Content = default, StableHash Frozen = default)
 {
@@ -29,13 +29,4 @@ internal readonly record struct DataHashes(uint FirstBatches, uint Order, Stable
 
     public Schema.DataHashes ToSchema() =>
         new() { FirstBatches = FirstBatches, Order = Order, Content = Content.ToSchema(), Frozen = Frozen.ToSchema() };
-
-    /// <summary>Returns true if another worker is known to divide other samples, or to have another order; otherwise, false.</summary>
-    public bool DividesOtherDataThan(in DataHashes other)
-    {
-        bool areOrdersKnown = Order != 0 && other.Order != 0;
-        if (areOrdersKnown && Order != other.Order)
-            return true;
-        return Content.Contradicts(other.Content);
-    }
 }

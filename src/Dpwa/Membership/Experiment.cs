@@ -4,13 +4,14 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Membership;
 
-/// <summary>The settings and the frozen weights with which a worker trains, as it reports them to its peers.</summary>
-internal sealed class Experiment(Fingerprint[] fingerprints, bool isEnforced, byte[] encoded)
+/// <summary>The settings, the frozen weights and the data with which a worker trains, as it reports them to its peers.</summary>
+internal sealed class Experiment(Fingerprint[] fingerprints, bool isEnforced, bool acceptsOtherData, byte[] encoded)
 {
     /// <param name="fingerprints">At most <see cref="Fingerprint.MaxCount"/> samples.</param>
     /// <param name="isEnforced">See <see cref="IsEnforced"/>.</param>
-    public Experiment(Fingerprint[] fingerprints, bool isEnforced)
-        : this(fingerprints, isEnforced, Encode(fingerprints, isEnforced))
+    /// <param name="acceptsOtherData">See <see cref="AcceptsOtherData"/>.</param>
+    public Experiment(Fingerprint[] fingerprints, bool isEnforced, bool acceptsOtherData)
+        : this(fingerprints, isEnforced, acceptsOtherData, Encode(fingerprints, isEnforced, acceptsOtherData))
     {
     }
 
@@ -18,6 +19,9 @@ internal sealed class Experiment(Fingerprint[] fingerprints, bool isEnforced, by
 
     /// <summary>false if the worker's <c>experiment_check</c> is off, so that differences only cause a warning.</summary>
     public bool IsEnforced { get; } = isEnforced;
+
+    /// <summary>true if the worker's <c>data_check</c> is off, so that other data only cause a warning.</summary>
+    public bool AcceptsOtherData { get; } = acceptsOtherData;
 
     /// <summary>The fields of the messages by which two workers exchange their experiments.</summary>
     public byte[] Encoded { get; } = encoded;
@@ -29,8 +33,14 @@ internal sealed class Experiment(Fingerprint[] fingerprints, bool isEnforced, by
     /// <exception cref="TransportException">The message is invalid.</exception>
     public static Experiment Read(ICall call) => call.Read(
         Schema.Experiment.Parser,
-        fields => new Experiment(Fingerprint.From(fields.Fingerprints), fields.IsEnforced, [.. call.Message.Fields.Rest]));
+        fields => new Experiment(
+            Fingerprint.From(fields.Fingerprints), fields.IsEnforced, fields.AcceptsOtherData, [.. call.Message.Fields.Rest]));
 
-    private static byte[] Encode(Fingerprint[] fingerprints, bool isEnforced) =>
-        Protobuf.Encode(new Schema.Experiment { IsEnforced = isEnforced, Fingerprints = { fingerprints.Select(one => one.ToSchema()) } });
+    private static byte[] Encode(Fingerprint[] fingerprints, bool isEnforced, bool acceptsOtherData) =>
+        Protobuf.Encode(new Schema.Experiment
+        {
+            IsEnforced = isEnforced,
+            AcceptsOtherData = acceptsOtherData,
+            Fingerprints = { fingerprints.Select(one => one.ToSchema()) },
+        });
 }

@@ -31,27 +31,34 @@ internal sealed class ExperimentDifferences
                 _rateRatio = Math.Max(_rateRatio, mine.RatioTo(other));
             if (!RepeatsEarlierDifference(mine))
                 _all.Add((mine, text));
+            HasOtherData |= mine.IsData;
         }
     }
 
     public bool IsEmpty => _all.Count == 0;
 
-    /// <summary>Returns true if two workers with these differences must not train one model; otherwise, false.</summary>
-    /// <param name="hasToken">Whether the run has a token.</param>
+    /// <summary>Whether the samples that the workers divide differ, or their order does.</summary>
+    public bool HasOtherData { get; }
+
+    public bool HasOtherSettings => Has(FingerprintKind.Setting) || Has(FingerprintKind.LearningRate) || Has(FingerprintKind.WeightDecay);
+
+    /// <summary>Returns true if the base models differ. In a later training, they may be the inexact results of an earlier one.</summary>
     /// <param name="training">The number of the training in its program, from 1.</param>
-    public bool AreIncompatible(bool hasToken, int training)
+    public bool HasOtherBase(int training) => Has(FingerprintKind.FrozenWeights) && training == 1;
+
+    /// <summary>Returns true if two workers with these differences must not train one model; otherwise, false.</summary>
+    /// <param name="training">The number of the training in its program, from 1.</param>
+    /// <param name="acceptsOtherData">Whether the user has accepted that the data differ.</param>
+    public bool AreIncompatible(int training, bool acceptsOtherData)
     {
+        if (HasOtherBase(training) || (HasOtherData && !acceptsOtherData))
+            return true;
         if (Has(FingerprintKind.Setting))
             return true;
 
         // Workers may use different batch sizes, and a program may derive its learning rate and its weight decay from its batch size.
         double allowedRatio = Has(FingerprintKind.Batch) ? MaxRatioPerBatchRatio * _batchRatio * (1 + Rounding) : 1;
-        if (_rateRatio > allowedRatio)
-            return true;
-
-        // A user who lists the workers may want each to have layers of its own. In a later training, the frozen weights may be
-        // the result of an earlier one, which is not reproducible.
-        return Has(FingerprintKind.FrozenWeights) && hasToken && training == 1;
+        return _rateRatio > allowedRatio;
     }
 
     /// <summary>Returns a phrase such as "its betas (0.8 instead of 0.9)", which is empty if only the batches differ.</summary>
@@ -77,9 +84,11 @@ internal sealed class ExperimentDifferences
         return false;
     }
 
-    /// <summary>One frozen matrix stands for all, and "betas by group" adds nothing to "betas".</summary>
+    /// <summary>One frozen matrix or field of the data stands for all, and "betas by group" adds nothing to "betas".</summary>
     private bool RepeatsEarlierDifference(Fingerprint next)
     {
+        if (next.IsData)
+            return HasOtherData;
         if (next.Kind != FingerprintKind.Setting)
             return Has(next.Kind);
         return _all.Exists(one => one.Own.Kind == next.Kind && next.Name.StartsWith(one.Own.Name, StringComparison.Ordinal));

@@ -20,12 +20,21 @@ internal enum FingerprintKind
     Batch,
 
     WeightDecay,
+
+    /// <summary>A field of the data that is one class or word in each sample.</summary>
+    Labels,
+
+    /// <summary>A field of the data that is a sequence of tokens; see <see cref="TokenSketch"/>.</summary>
+    Tokens,
+
+    /// <summary>A field of the data that consists of measurements; see <see cref="NumberSketch"/>.</summary>
+    Numbers,
 }
 
 /// <summary>A sample of something that defines an experiment. Workers compare those with the same kind and name.</summary>
 internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Values)
 {
-    /// <summary>The maximum number of fingerprints of a run, and of values in one.</summary>
+    /// <summary>The maximum number of fingerprints of a run, and of values or sketches in one.</summary>
     public const int MaxCount = 64;
 
     /// <summary>The relative distance that rounding to 8 bits, or computing on another device, can explain.</summary>
@@ -37,14 +46,25 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
     /// <summary>The length of a name up to which all fingerprints fit into one message.</summary>
     private const int MaxNameLength = 150;
 
+    /// <summary>Sketches may differ by chance, so it takes this many samples to make other data. One other label is enough.</summary>
+    private const int MinDifferentSketches = 3;
+
+    /// <summary>For a field of the data, the sketch of each sample.</summary>
+    public ulong[] Sketches { get; init; } = [];
+
+    /// <summary>For frozen weights, the relative error that their quantization may have caused; otherwise, 0.</summary>
+    public float QuantizationError { get; init; }
+
     public (FingerprintKind, string) Key => (Kind, Name);
+
+    public bool IsData => Kind is FingerprintKind.Labels or FingerprintKind.Tokens or FingerprintKind.Numbers;
 
     /// <summary>Whether trained weights mean something else if it differs: the base model does, and the scale of a LoRA.</summary>
     public bool DefinesModel => Kind == FingerprintKind.FrozenWeights || Name.StartsWith("lora_alpha", StringComparison.Ordinal);
 
-    /// <summary>Whether it can tell experiments apart. Weights with few distinct values are constant or coarsely quantized.</summary>
-    public bool IsComparable => Name.Length <= MaxNameLength && Values.Length <= MaxCount && Values.All(float.IsFinite)
-        && (Kind != FingerprintKind.FrozenWeights || Values.Distinct().Count() > MaxCount / 2);
+    /// <summary>Whether it can tell experiments apart. Weights with few distinct values have an unknown quantization.</summary>
+    public bool IsComparable => Name.Length <= MaxNameLength && Values.Length + Sketches.Length <= MaxCount && Values.All(float.IsFinite)
+        && (Kind != FingerprintKind.FrozenWeights || QuantizationError > 0 || Values.Distinct().Count() > MaxCount / 2);
 
     /// <summary>Returns the fingerprint of one of Dpwa's settings, whose value is null if the user has not set it.</summary>
     public static Fingerprint OfSetting(string name, double? value) =>
@@ -53,16 +73,27 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
     /// <summary>Converts an untrusted list. It skips the kinds of later versions, with which this one has nothing to compare.</summary>
     public static Fingerprint[] From(IReadOnlyCollection<Schema.Fingerprint> all)
     {
-        Untrusted.Require(all.Count <= MaxCount && all.All(one => one.Values.Count <= MaxCount));
+        Untrusted.Require(all.Count <= MaxCount && all.All(one => one.Values.Count + one.Sketches.Count <= MaxCount));
         return
         [
             .. from one in all
                where Enum.IsDefined(one.Kind)
-               select new Fingerprint((FingerprintKind)one.Kind, one.Name, [.. one.Values]),
+               select new Fingerprint((FingerprintKind)one.Kind, one.Name, [.. one.Values])
+               {
+                   Sketches = [.. one.Sketches],
+                   QuantizationError = one.QuantizationError,
+               },
         ];
     }
 
-    public Schema.Fingerprint ToSchema() => new() { Kind = (Schema.FingerprintKind)Kind, Name = Name, Values = { Values } };
+    public Schema.Fingerprint ToSchema() => new()
+    {
+        Kind = (Schema.FingerprintKind)Kind,
+        Name = Name,
+        Values = { Values },
+        Sketches = { Sketches },
+        QuantizationError = QuantizationError,
+    };
 
     /// <summary>Returns a phrase that names the difference from the run's fingerprint; null if there is none.</summary>
     public string? DifferenceFrom(Fingerprint run)
@@ -71,7 +102,16 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
         if (Kind == FingerprintKind.FrozenWeights)
         {
             double distance = Norm(Values.Zip(run.Values, (own, theirs) => own - theirs));
-            return distance <= Tolerance * Math.Max(Norm(Values), Norm(run.Values)) ? null : $"its frozen weights ({name})";
+            double tolerance = Tolerance + Math.Max(QuantizationError, run.QuantizationError);
+            return distance <= tolerance * Math.Max(Norm(Values), Norm(run.Values)) ? null : $"its frozen weights ({name})";
+        }
+
+        if (IsData)
+        {
+            int different = CountDifferentSamples(run);
+            int compared = Math.Min(Sketches.Length, run.Sketches.Length);
+            bool isOtherData = different >= (Kind == FingerprintKind.Labels ? 1 : MinDifferentSketches);
+            return isOtherData ? $"its data ('{name}' in {different} of {compared} samples)" : null;
         }
 
         if (Values.Length == run.Values.Length && Values.Zip(run.Values).All(pair => IsClose(pair.First, pair.Second)))
@@ -88,6 +128,13 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
             return double.PositiveInfinity;
         return Values.Zip(other.Values, Ratio).DefaultIfEmpty(1).Max();
     }
+
+    private int CountDifferentSamples(Fingerprint run) => Kind switch
+    {
+        FingerprintKind.Tokens => TokenSketch.CountDifferent(Sketches, run.Sketches),
+        FingerprintKind.Numbers => NumberSketch.CountDifferent(Sketches, run.Sketches),
+        _ => Sketches.Zip(run.Sketches).Count(pair => pair.First != pair.Second),
+    };
 
     private static double Ratio(float one, float other) => one == other ? 1 : Math.Max(Math.Abs(one / other), Math.Abs(other / one));
 

@@ -36,6 +36,9 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, OwnHeader ownHeader)
     /// <summary>Whether this worker has met a peer that trains with an incompatible experiment.</summary>
     public bool HasMetTrainingRival { get; private set; }
 
+    /// <summary>Whether this worker trains one model with a peer, or continues a run, that has had other data.</summary>
+    public bool HasMixedData { get; set; }
+
     /// <summary>Returns the reason to refuse a peer's request or heartbeat; null if the two experiments are compatible.</summary>
     public RefusalReason? RefusalOf(ulong peer, in SenderHeader theirs)
     {
@@ -130,7 +133,7 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, OwnHeader ownHeader)
 
         // A process that resumes a later training of its program has the number 1 until it has met a peer.
         int training = Math.Max(ownHeader.Id.Number, theirs.Run.Number);
-        return comparison.Differences.AreIncompatible(endpoint.Options.HasToken, training);
+        return comparison.Differences.AreIncompatible(training, comparison.Own.AcceptsOtherData || comparison.Theirs.AcceptsOtherData);
     }
 
     private void BeginComparison(PeerRecord peer)
@@ -184,6 +187,8 @@ internal sealed class PeerExperiments(RpcEndpoint endpoint, OwnHeader ownHeader)
             return;
         if (IsConflict(comparison, theirs))
             HasMetTrainingRival = true;
+        else if (comparison.Differences.HasOtherData)
+            HasMixedData = true;
         if (!comparison.Own.IsEnforced && comparison.Theirs.IsEnforced)
             EnforcedByPeer ??= comparison.Theirs;
     }

@@ -135,14 +135,6 @@ internal static partial class LogMessages
     public static partial void OptimizerIsStale(this ILogger logger, string names);
 
     [LoggerMessage(
-        63,
-        LogLevel.Warning,
-        "These frozen parameters changed during training, but are not averaged: {Names}. To average them (for example, for an EMA), "
-            + "set DpwaTorchOptions.FrozenParameters to Include. To keep them local and silence this warning, add them to "
-            + "DpwaTorchOptions.Exclude.")]
-    public static partial void FrozenParametersChange(this ILogger logger, string names);
-
-    [LoggerMessage(
         38,
         LogLevel.Warning,
         "The final merge includes only {Count} of {Workers} workers, because the others were not found through {Source}.")]
@@ -451,14 +443,6 @@ internal static partial class LogMessages
         "This worker trains on the same batches as {Peer}, so their work is duplicated. Let Dpwa shard the data, or shard them by "
             + "the rank and world size.")]
     public static partial void TrainsOnSameBatches(this ILogger logger, string peer);
-
-    [LoggerMessage(
-        145,
-        LogLevel.Warning,
-        "This worker's data or their order differ from those of {Peer}. Training continues, but samples may be skipped or labeled "
-            + "inconsistently. Likely causes: {Causes}. If your program already shards its data, {OwnData}. If this is a "
-            + "new experiment, start it as a new run.")]
-    public static partial void DividesOtherData(this ILogger logger, string peer, string causes, string ownData);
 
     [LoggerMessage(
         148,

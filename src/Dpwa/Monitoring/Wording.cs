@@ -14,6 +14,7 @@ internal sealed record Wording
         SharedLoops = "Batches(), or use DpwaTraining.Join",
         ModelWasReplaced = "ModelWasReplaced",
         Include = "DpwaTorchOptions.Include",
+        Exclude = "DpwaTorchOptions.Exclude",
         OwnData = "set DivideData = false",
         LoadWeights = "DpwaCheckpoint.LoadWeights or TorchCheckpoint.LoadWeights",
         DdpRanks = "DdpRanks",
@@ -22,7 +23,6 @@ internal sealed record Wording
             + "examples), or different or unsorted files",
         AdviceOnDataSize = ". Compare the files of both machines, since one may be missing or damaged",
         AdviceOnEmptyModel = " The constructor of a TorchSharp module must call RegisterComponents() at its end.",
-        HarmlessDataChange = "only the order of the data has changed",
     };
 
     public static readonly Wording Python = new()
@@ -32,16 +32,16 @@ internal sealed record Wording
         SharedLoops = "steps() or batches(), or use dpwa.join()",
         ModelWasReplaced = "model_was_replaced",
         Include = "'include'",
+        Exclude = "'exclude'",
         OwnData = "pass divide_data=False",
         LoadWeights = "dpwa.load_weights()",
         DdpRanks = "ddp_ranks",
         ScaleLearningRate = "scale_lr",
-        CausesOfOtherData = "today's date in a chat template (harmless), packing or map() with another number of CPUs, the order of a "
-            + "Python set (use the same PYTHONHASHSEED everywhere), a split or shuffle without a seed, or different or unsorted files",
+        CausesOfOtherData = "classes or files in the order of os.listdir(), glob() or a set (sort them), a split or shuffle without a "
+            + "seed, different files, or packing with another num_proc",
         AdviceOnDataSize = ". Compare the files of both machines, since one may be missing or damaged. If the program packs text, also "
             + "use the same num_proc and a fixed date in the chat template",
         AdviceOnEmptyModel = "",
-        HarmlessDataChange = "only a date in a chat template or the packing has changed",
     };
 
     /// <summary>The wording for this process: <see cref="Python"/> once it has called the C interface.</summary>
@@ -60,6 +60,8 @@ internal sealed record Wording
 
     public required string Include { get; init; }
 
+    public required string Exclude { get; init; }
+
     /// <summary>The instruction that turns the sharding off.</summary>
     public required string OwnData { get; init; }
 
@@ -76,9 +78,6 @@ internal sealed record Wording
 
     /// <summary>The advice after the message that a model has no parameters; may be empty.</summary>
     public required string AdviceOnEmptyModel { get; init; }
-
-    /// <summary>A change of the data that makes no new experiment.</summary>
-    public required string HarmlessDataChange { get; init; }
 
     /// <summary>Returns the user's name for a setting that workers compare. They exchange it under Python's name.</summary>
     public string NameOfSetting(string exchanged)

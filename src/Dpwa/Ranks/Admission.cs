@@ -112,9 +112,6 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
     /// <summary>Occurs on any thread before a machine's report that the run has ended is answered.</summary>
     public event Action<RankRequest>? Ended;
 
-    /// <summary>Occurs on any thread before a machine's report that its user has stopped it is answered.</summary>
-    public event Action? Interrupted;
-
     public ValueTask AnswerAsync(ICall call)
     {
         if (RankRequest.TryRead(call, context.Peers.WorkerCount) is not { } request)
@@ -137,8 +134,6 @@ internal sealed class Admission(WorkerContext context, bool isNew = false)
             Ended?.Invoke(request);
         if (request.Action == RankAction.Suspend)
             ReportSuspension(request.Rank!.Value);
-        if (request.Action == RankAction.Interrupt)
-            Interrupted?.Invoke();
         bool hasModel = Saved() is { Run: > 0 };
         answer = answer with { HasStarted = answer.HasStarted || hasModel || running.Count > 0, IsGathering = IsGathering };
         bool asksToJoin = request is { Action: RankAction.Probe, HasExited: false };

@@ -19,7 +19,7 @@ internal enum RankAction : byte
     /// <summary>Renews a lease, after it has started them.</summary>
     Run,
 
-    /// <summary>Reports that the user has stopped the machine's workers. The run can be continued.</summary>
+    /// <summary>Has no effect. It keeps the numbers of the later values.</summary>
     Interrupt,
 
     /// <summary>Reports that the training has ended for all workers, but that a job with a checkpoint may continue it.</summary>

@@ -51,9 +51,6 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
     /// <summary>Whether the model is a relay's, and no connected worker of its run has a model.</summary>
     public bool IsOrphaned { get; init; }
 
-    /// <summary>Whether the model is a relay's, and no worker has trained since a user stopped a machine of the run.</summary>
-    public bool WasStoppedByUser { get; init; }
-
     /// <summary>Whether the model is a relay's that could read only the tensors of its file, so that its run cannot continue.</summary>
     public bool IsWeightsOnly { get; init; }
 
@@ -73,7 +70,6 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
         return new Manifest(ModelOffer.From(fields.Offer), fields.Sequence, Untrusted.Text(fields.Infinite), LayoutOf(fields), run)
         {
             IsOrphaned = fields.IsOrphaned,
-            WasStoppedByUser = fields.WasStoppedByUser,
             IsWeightsOnly = fields.IsWeightsOnly,
         };
     }
@@ -94,7 +90,6 @@ internal sealed record Manifest(ModelOffer Offer, ulong Sequence, string Infinit
         PieceSize = Layout.PieceSize,
         Run = Run.ToSchema(),
         IsOrphaned = IsOrphaned,
-        WasStoppedByUser = WasStoppedByUser,
         IsWeightsOnly = IsWeightsOnly,
     };
 

@@ -16,23 +16,16 @@ namespace Dpwa.StateTransfer;
 internal sealed record RunDescription(
     SenderHeader Header, MembershipMessage Members, Fingerprint[] Fingerprints, string Schedules = "", string History = "")
 {
-    /// <summary>The maximum number of hashes in <see cref="Datasets"/>.</summary>
-    public const int MaxDatasets = 128;
-
-    /// <inheritdoc cref="DataCheck.Datasets"/>
-    public StableHash[] Datasets { get; init; } = [];
-
     /// <inheritdoc cref="RollbackCheck.Origin"/>
     public ulong Origin { get; init; }
 
     public static RunDescription From(Schema.RunDescription? fields)
     {
-        Untrusted.Require(fields is { Datasets.Count: <= MaxDatasets });
+        Untrusted.Require(fields is not null);
         MembershipMessage members = MembershipFormat.From(fields.Members);
         Fingerprint[] fingerprints = Fingerprint.From(fields.Fingerprints);
         return new RunDescription(SenderHeader.From(fields.Header), members, fingerprints, fields.Schedules, fields.History)
         {
-            Datasets = [.. fields.Datasets.Select(StableHash.From)],
             Origin = fields.Origin,
         };
     }
@@ -42,7 +35,6 @@ internal sealed record RunDescription(
         Header = Header.ToSchema(),
         Members = MembershipFormat.ToSchema(Members),
         Fingerprints = { Fingerprints.Select(fingerprint => fingerprint.ToSchema()) },
-        Datasets = { Datasets.Select(dataset => dataset.ToSchema()) },
         Schedules = Schedules,
         History = History,
         Origin = Origin,

@@ -213,8 +213,8 @@ internal sealed class RejectionWatch(WorkerContext context, ITransport transport
 
         if (heartbeats.Experiments.ConflictWith(meeting.Peer.Id, meeting.Header) is not { } differences)
             return default;
-        string refusal = ExperimentCheck.Refusal(context.Describe(meeting.Peer.Id), differences, context.Options.HasToken);
-        string ifPeerIsWrong = $"{context.NameOf(meeting.Peer.Id)} trains on, so stop it if its setting is the wrong one";
+        string refusal = ExperimentRefusal.Explain(context.Describe(meeting.Peer.Id), differences, own.Run.Number, context.Options);
+        string ifPeerIsWrong = $"{context.NameOf(meeting.Peer.Id)} trains on, so stop it if it is the one that is wrong";
         return new Failure(FailureKind.OtherRun, $"{refusal}. {ifPeerIsWrong}");
     }
 

@@ -1,7 +1,7 @@
 using Dpwa.Membership;
 using Dpwa.Monitoring;
-using Dpwa.Relays.Store;
 using Dpwa.StateTransfer;
+using Dpwa.Tests.Shared;
 using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Join;
@@ -16,7 +16,7 @@ public sealed class HandoverTests
     {
         using RelayedFleet fleet = Begun(isLive);
 
-        PollingWorker other = Enter(fleet, label: 2, rate: 0.2f);
+        PollingWorker other = Enter(fleet, rate: 0.2f);
         Assert.Matches(@"in its rate \(0.2 instead of 0.1\).*To start anew", other.Error);
         Assert.Equal((0, 0), (other.StepsTaken, other.Weights.Sum()));
         fleet.Cluster.Kill(other.Rank);
@@ -26,24 +26,30 @@ public sealed class HandoverTests
         Assert.Equal(isLive ? 0 : 1, fleet.Logs.Of(nameof(LogMessages.ContinuesOtherExperiment)).Length);
         Assert.Equal(isLive ? 2 : 0, fleet.Logs.Of(nameof(LogMessages.PeerHasOtherSettings)).Length);
         Assert.Null(fleet.Workers[0].Error);
-        Assert.Empty(fleet.Logs.Of(nameof(LogMessages.DividesOtherData)));
     }
 
     [Theory]
     [InlineData(true, 0)]
     [InlineData(false, 0)]
     [InlineData(false, 1)]
-    public void A_replacement_with_other_data_continues_with_a_warning_that_the_summary_repeats(bool isLive, int rank)
+    public void A_replacement_with_other_data_is_refused_until_the_user_accepts_them(bool isLive, int rank)
     {
         using RelayedFleet fleet = Begun(isLive);
 
+        PollingWorker refused = Enter(fleet, rank, label: 2);
+        Assert.Matches(@"in its data \('label' in 32 of 32 samples\).*without a seed.*--run NAME.*--accept-other-data", refused.Error);
+        Assert.DoesNotContain("--continue-anyway", refused.Error, StringComparison.Ordinal);
+        Assert.Equal((0, 0), (refused.StepsTaken, refused.Weights.Sum()));
+        fleet.Cluster.Kill(refused.Rank);
+
+        fleet.Policies = fleet.Policies with { DataCheck = false };
         PollingWorker next = Enter(fleet, rank, label: 2);
         fleet.RunUntil(() => next.HasEnded);
 
         Assert.True(next.FirstWeights![1] > 200);
-        Assert.Equal(isLive ? 2 : 1, fleet.Logs.Of(nameof(LogMessages.DividesOtherData)).Length);
+        Assert.NotEmpty(fleet.Logs.Of(isLive ? nameof(LogMessages.PeerHasOtherSettings) : nameof(LogMessages.ContinuesOtherExperiment)));
         Assert.Equal(RunOutcome.Completed, next.Result!.Summary.Outcome);
-        Assert.Matches("data differed.*without a seed.*new Random", $"{next.Result.Summary}");
+        Assert.Matches("data differed", $"{next.Result.Summary}");
     }
 
     [Fact]
@@ -62,69 +68,58 @@ public sealed class HandoverTests
         Assert.Equal(0, second.FirstWeights![1]);
     }
 
-    [Fact]
-    public void The_summary_remembers_other_data_of_a_worker_that_the_saver_has_never_met()
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Accepting_other_data_permits_no_other_base_model_or_setting(bool isLive)
     {
-        using RelayedFleet fleet = Begun(isLive: false);
-        Enter(fleet, rank: 1, label: 2);
-        fleet.RunUntil(() => fleet.Saved.ContainedSteps > 700);
-        fleet.LoseAll();
+        using RelayedFleet fleet = Begun(isLive);
+        fleet.Policies = fleet.Policies with { DataCheck = false };
 
-        PollingWorker saver = Enter(fleet, rank: 1);
-        fleet.RunUntil(() => saver.HasEnded);
-
-        Assert.True(saver.Result!.Summary.HasMixedData);
+        Assert.Matches("its frozen weights.*same base model.*--continue-anyway", Enter(fleet, label: 2, baseModel: 2).Error);
+        fleet.Cluster.Kill(0);
+        Assert.Matches("its rate.*--continue-anyway", Enter(fleet, label: 2, rate: 0.2f).Error);
     }
 
     [Theory]
-    [InlineData(1u, 2u, true, true)]
-    [InlineData(1u, 2u, false, false)]
-    [InlineData(2u, 2u, true, false)]
-    [InlineData(2u, 1u, true, false)]
-    public void A_complete_run_refuses_only_data_that_none_of_its_workers_had(uint last, uint label, bool checks, bool isRefused)
+    [InlineData(1, true, false)]
+    [InlineData(2, true, true)]
+    [InlineData(2, false, false)]
+    public void A_complete_run_gives_its_model_only_to_a_program_with_its_data(int label, bool checks, bool isRefused)
     {
         using RelayedFleet fleet = Begun(isLive: false);
-        Enter(fleet, label: last);
+        Enter(fleet);
         fleet.RunUntil(() => fleet.Saved.IsFinal);
         fleet.LoseAll();
 
-        fleet.Policies = fleet.Policies with { ExperimentCheck = checks };
+        fleet.Policies = fleet.Policies with { DataCheck = checks };
         PollingWorker rerun = Enter(fleet, label: label);
 
         Assert.Equal(0, rerun.StepsTaken);
         if (isRefused)
-            Assert.Matches("its data.*has ended.*--run NAME.*--continue-anyway to save", rerun.Error);
+            Assert.Matches("its data.*--run NAME.*--accept-other-data", rerun.Error);
         else
-            Assert.Equal((RunOutcome.Completed, last != 1), (rerun.Result!.Summary.Outcome, rerun.Result.Summary.HasMixedData));
+            Assert.Equal(RunOutcome.Completed, rerun.Result!.Summary.Outcome);
     }
 
-    [Fact]
-    public void A_run_that_its_user_has_stopped_refuses_other_data_until_it_has_been_continued()
+    [Theory]
+    [InlineData(2, 1, null)]
+    [InlineData(1, 2, "its frozen weights")]
+    public void A_checkpoint_resumes_with_edited_data_but_not_with_another_base_model(int label, int baseModel, string? refusal)
     {
-        using RelayedFleet fleet = Begun(isLive: false);
-        ((RelayStore)fleet.Relay.RelayStore!).NoteUserStop();
-        fleet.RunUntil(() => !fleet.Relay.RelayStore.HasUnsaved);
-        fleet.Cluster.Kill(fleet.RelayIndex);
-        fleet.StartRelay();
-
-        Assert.Matches("its data.*Ctrl-C.*--run NAME.*--continue-anyway", Enter(fleet, label: 2).Error);
-        fleet.LoseAll();
-        Assert.Null(Enter(fleet).Error);
-        fleet.Cluster.Run(RelayedFleet.Interval);
+        using var folder = new TemporaryFolder();
+        using RelayedFleet fleet = Begun(isLive: true, workers: 3);
+        DpwaCheckpoint.Save(folder["checkpoint"], fleet.Workers[0].Dpwa);
         fleet.LoseAll();
 
-        Assert.Null(Enter(fleet, label: 2).Error);
-    }
+        PollingWorker resumed = Enter(fleet, label: label, baseModel: baseModel, checkpoint: folder["checkpoint"]);
 
-    [Fact]
-    public void A_user_who_stops_one_machine_has_not_stopped_the_run()
-    {
-        using RelayedFleet fleet = Begun(isLive: true);
-        ((RelayStore)fleet.Relay.RelayStore!).NoteUserStop();
-        fleet.Cluster.Run(RelayedFleet.Interval);
-        fleet.LoseAll();
-
-        Assert.Null(Enter(fleet, label: 2).Error);
+        Assert.Equal(refusal is null, resumed.StepsTaken > 0);
+        Assert.Contains(refusal ?? "", resumed.Error ?? "", StringComparison.Ordinal);
+        if (refusal is not null)
+            return;
+        Assert.Null(Enter(fleet, rank: 1, label: label).Error);
+        Assert.Contains("its data", Enter(fleet, rank: 2).Error, StringComparison.Ordinal);
     }
 
     [Theory]
@@ -211,11 +206,17 @@ public sealed class HandoverTests
         return fleet;
     }
 
-    private static PollingWorker Enter(RelayedFleet fleet, int rank = 0, uint label = 1, float rate = 0.1f)
+    private static PollingWorker Enter(
+        RelayedFleet fleet, int rank = 0, int label = 1, float rate = 0.1f, int baseModel = 1, string? checkpoint = null)
     {
         PollingWorker worker = fleet.Start(rank);
-        worker.Dpwa.Worker.Program.SetFingerprints([new(FingerprintKind.LearningRate, "rate", [rate])]);
-        worker.Dpwa.Worker.Program.Data = new() { Content = new(Parts: 1, label) };
+        if (checkpoint is not null)
+            DpwaCheckpoint.Load(checkpoint, worker.Dpwa);
+        float[] frozen = [.. Enumerable.Range(0, Fingerprint.MaxCount).Select(index => MathF.Sin(index * baseModel))];
+        float[][] labels = [.. Enumerable.Range(0, 32).Select(index => new float[] { (index + label) % 4 })];
+        worker.Dpwa.Worker.Program.SetFingerprints(
+            [new(FingerprintKind.LearningRate, "rate", [rate]), new(FingerprintKind.FrozenWeights, "base", frozen)]);
+        worker.Dpwa.Worker.Program.SetSamples([new DataField("label", IsNumeric: false, labels)]);
         fleet.RunUntil(() => worker.StepsTaken > 0 || worker.HasEnded);
         return worker;
     }

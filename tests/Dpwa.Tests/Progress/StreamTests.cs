@@ -63,15 +63,14 @@ public sealed class StreamTests
         Assert.Null(summary.SamplesUnread);
     }
 
-    [Theory]
-    [InlineData(1u, 2u, "the workers' data differ")]
-    [InlineData(0u, 0u, "the stream is not the same each time it is read")]
-    public void The_summary_says_if_the_coverage_is_unknown(uint parts, uint values, string why)
+    [Fact]
+    public void The_summary_says_if_the_coverage_is_unknown()
     {
+        const string why = "the stream is not the same each time it is read";
         using var training = new Scenario(2);
         var request = new PlanRequest(DataKind.Stream, LengthUnit.Steps, 50, 0, Batch);
         training.StartLoop(training[0], dpwa => Items(dpwa, request));
-        training.StartLoop(training[1], dpwa => Items(dpwa, request, new(parts, values)));
+        training.StartLoop(training[1], dpwa => Items(dpwa, request, new(Parts: 0, Values: 0)));
         training.RunLoops();
 
         IEnumerable<RunSummary> summaries = training.Workers.Select(worker => worker.Merged!.Summary);

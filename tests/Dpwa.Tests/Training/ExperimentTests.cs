@@ -304,17 +304,16 @@ public sealed class ExperimentTests
     }
 
     [Theory]
-    [InlineData(1.1f, true, 1, true)]
-    [InlineData(1.1f, false, 1, false)]
-    [InlineData(1.1f, true, 2, false)]
-    [InlineData(1.051f, true, 1, false)]
-    public void Both_sides_reach_the_same_verdict_on_frozen_weights(float other, bool hasToken, int training, bool areIncompatible)
+    [InlineData(1.1f, 1, true)]
+    [InlineData(1.1f, 2, false)]
+    [InlineData(1.051f, 1, false)]
+    public void Both_sides_reach_the_same_verdict_on_frozen_weights(float other, int training, bool areIncompatible)
     {
         Fingerprint[] first = [new(FingerprintKind.FrozenWeights, "base", [1])];
         Fingerprint[] second = [new(FingerprintKind.FrozenWeights, "base", [other])];
 
-        Assert.Equal(areIncompatible, new ExperimentDifferences(first, second).AreIncompatible(hasToken, training));
-        Assert.Equal(areIncompatible, new ExperimentDifferences(second, first).AreIncompatible(hasToken, training));
+        Assert.Equal(areIncompatible, new ExperimentDifferences(first, second).AreIncompatible(training, acceptsOtherData: true));
+        Assert.Equal(areIncompatible, new ExperimentDifferences(second, first).AreIncompatible(training, acceptsOtherData: true));
     }
 
     [Theory]
@@ -335,8 +334,8 @@ public sealed class ExperimentTests
             Fingerprint[] first = [usualBatch, new(kind, "default", [0.1f]), new(kind, "by group", [0.1f])];
             Fingerprint[] second = [otherBatch, new(kind, "default", [0.1001f]), new(kind, "by group", [0.1f * factor])];
 
-            Assert.Equal(isOther, new ExperimentDifferences(first, second).AreIncompatible(hasToken: true, training: 1));
-            Assert.Equal(isOther, new ExperimentDifferences(second, first).AreIncompatible(hasToken: true, training: 1));
+            Assert.Equal(isOther, new ExperimentDifferences(first, second).AreIncompatible(training: 1, acceptsOtherData: true));
+            Assert.Equal(isOther, new ExperimentDifferences(second, first).AreIncompatible(training: 1, acceptsOtherData: true));
         }
     }
 

@@ -1,3 +1,4 @@
+using System.Text.RegularExpressions;
 using Dpwa.Monitoring;
 using Dpwa.Tests.Support;
 using Dpwa.TorchSharp.Tests.Support;
@@ -8,8 +9,8 @@ using static TorchSharp.torch;
 namespace Dpwa.TorchSharp.Tests.Binding;
 
 /// <summary>
-/// A model that changes after its adapter was made never ends the training. What peers know is still averaged, and a
-/// warning names the rest once.
+/// If a model changes after its adapter was made, what peers know is still averaged, and a warning names the rest once. The training
+/// ends only if the values of that rest change.
 /// </summary>
 public sealed class ChangedModelTests : IDisposable
 {
@@ -143,20 +144,48 @@ public sealed class ChangedModelTests : IDisposable
     }
 
     [Theory]
-    [InlineData(1, false)]
-    [InlineData(37, false)]
-    [InlineData(1, true)]
-    public void Frozen_parameters_that_change_are_reported_once_unless_they_are_excluded(int from, bool isExcluded)
+    [InlineData("frozen", 1, "FrozenParameters to Include")]
+    [InlineData("frozen", 20, "FrozenParameters to Include")]
+    [InlineData("frozen", 37, "FrozenParameters to Include")]
+    [InlineData("added", 1, "Finish building the model")]
+    public void Parameters_that_change_and_are_not_averaged_end_the_training_and_keep_the_model(string kind, int from, string remedy)
+    {
+        SetTrained(_mine.Head, false);
+        SetTrained(_theirs.Head.Filled(1), false);
+        using var pair = new Pair(_mine, _theirs);
+        Linear changing = kind == "frozen" ? _mine.Head : nn.Linear(2, 2);
+        if (kind == "added")
+            _mine.register_module("extra", changing);
+
+        string error = Assert.Throws<DpwaConfigurationException>(() =>
+        {
+            for (int step = 1; step <= 40; step++)
+                pair.Step(() => changing.Filled(step < from ? 1 : 1 + step));
+            pair.Mine.FinalMerge();
+        }).Message;
+
+        Assert.Matches($@"not averaged.*\.weight, \w+\.bias\. .*{remedy}.*Exclude", error);
+        Match saved = Regex.Match(error, @"net\.load\(""(.*)""\)");
+        Assert.Equal(from > 1, saved.Success);
+        if (!saved.Success)
+            return;
+        _theirs.load(saved.Groups[1].Value);
+        File.Delete(saved.Groups[1].Value);
+        Assert.Equal(_mine.Value("head.weight"), _theirs.Value("head.weight"));
+    }
+
+    [Theory]
+    [InlineData(true, 1)]
+    [InlineData(false, 1e-5)]
+    public void Frozen_parameters_may_change_if_they_are_excluded_or_only_rounded(bool isExcluded, double change)
     {
         SetTrained(_mine.Head, false);
         SetTrained(_theirs.Head.Filled(1), false);
         using var pair = new Pair(_mine, _theirs, new DpwaTorchOptions { Exclude = isExcluded ? ["head.*"] : [] });
         for (int step = 1; step <= 40; step++)
-            pair.Step(() => _mine.Head.Filled(step < from ? 1 : 1 + step));
-        Assert.Equal(from == 1 && !isExcluded ? 1 : 0, pair.Log.Count);
+            pair.Step(() => _mine.Head.Filled(1 + change * step));
         pair.Merge();
-        Assert.Equal(isExcluded ? 0 : 1, pair.Log.Count);
-        Assert.All(pair.Log, line => line.AssertIs(nameof(LogMessages.FrozenParametersChange), ("Names", "head.weight, head.bias")));
+        Assert.Empty(pair.Log);
     }
 
     [Fact]

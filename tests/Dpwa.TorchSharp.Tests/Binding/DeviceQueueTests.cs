@@ -153,7 +153,7 @@ public sealed class DeviceQueueTests : IDisposable
     public void A_frozen_tensor_that_changes_is_reported_one_step_late()
     {
         using Tensor frozen = zeros(3);
-        using var watch = new FrozenWatch(() => [("frozen", frozen)], ["frozen"]);
+        using var watch = new FrozenWatch(() => [("frozen", frozen)]);
         Assert.Empty(watch.Step(isLate: true));
         frozen.fill_(1);
         Assert.Empty(watch.Step(isLate: true));

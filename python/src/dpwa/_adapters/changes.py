@@ -1,7 +1,7 @@
 """Detects changes to a PyTorch model that are not optimizer steps.
 
-The engine would take loaded weights for a training step, so ``LoadHooks`` reports them. Frozen
-parameters and most buffers are not averaged, so ``FrozenWatch`` finds those that change.
+The engine would take loaded weights for a training step, so ``LoadHooks`` reports them. Most
+buffers are not averaged, so ``BufferWatch`` finds those that change.
 """
 
 from __future__ import annotations
@@ -97,8 +97,8 @@ class LoadHooks:
             after_load()
 
 
-class FrozenWatch:
-    """Samples tensors that should be constant at steps 1, 2, 4, 8 and so on.
+class BufferWatch:
+    """Samples buffers that should be constant at steps 1, 2, 4, 8 and so on.
 
     Version counters would miss changes made through ``.data``.
 
@@ -166,12 +166,18 @@ class Hook:
 
 def sample_of(tensor: torch.Tensor) -> Sample | None:
     """Samples this rank's part of a tensor. Returns ``None`` if the tensor is unreadable."""
+    elements = elements_of(tensor)
+    return None if elements is None else Sample(tensor.dtype, str(elements.tolist()))
+
+
+def elements_of(tensor: torch.Tensor) -> torch.Tensor | None:
+    """Like :func:`sample_of`, but returns the elements as a tensor on the host."""
     tensor = torch_internals.local_tensor(tensor)
     if not has_plain_memory(tensor):
         return None
     indices = torch.arange(SAMPLES, device=tensor.device) * PRIME_STRIDE % tensor.numel()
     try:
-        return Sample(tensor.dtype, str(tensor.detach().reshape(-1)[indices].tolist()))
+        return tensor.detach().reshape(-1)[indices].cpu()
     except RuntimeError:  # not implemented for this type, such as float8
         return None
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import weakref
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Callable, SupportsFloat, TypeVar
 
 import torch
@@ -17,13 +17,15 @@ from .._worker.core import WorkerCore, as_number
 from .._worker.handle import WorkerOptions
 from .async_staging import AsyncStaging
 from .averages import module_of
-from .changes import FrozenWatch, LoadHooks, is_power_of_two
+from .base_model import fingerprints_of_base
+from .changes import BufferWatch, LoadHooks, is_power_of_two
 from .exchanged import ExchangedTensors
 from .model import ModelParts, TorchModel
 from .names import named_buffers, named_parameters, unwrap
 from .saves import CheckedParameters, SaveHooks, are_finite, can_check
 from .shards import shard_of
 from .staging import Staging
+from .unaveraged import UnaveragedWatch
 from .warnings import ModelWarnings, Problem, warn_of_all_reduce
 
 # The model is scanned for changes at steps 1, 2, 4 and so on, and then at this interval. A scan of
@@ -61,20 +63,23 @@ class TorchCore(WorkerCore):
 
         tensors = self.tensors()
         averaged = [tensors[name] for name in self._selection.exchanged]
-        self._watches = {
-            Problem.FrozenParametersChange: FrozenWatch(
-                functools.partial(named_parameters, self.net), self._selection.frozen
-            ),
-            Problem.OwnBuffers: FrozenWatch(
-                functools.partial(named_buffers, self.net), self._selection.own_buffers
-            ),
-        }
+        self._buffers = BufferWatch(
+            functools.partial(named_buffers, self.net), self._selection.own_buffers
+        )
+        self._unaveraged = UnaveragedWatch(
+            self._model, self._exchanged, self._selection.frozen, self._handle.accepts
+        )
+        self._is_compared = self._has_peers()
+        self._has_fingerprints = False
         self._load_hooks = LoadHooks(self.net, averaged, weakref.WeakMethod(self._report_load))
         self._remove_hooks = weakref.finalize(self, self._load_hooks.remove)
         self._checked = CheckedParameters()
         self.save_hooks = self._hook_saves(parts, is_island)
         self._remove_save_hooks = weakref.finalize(self, self.save_hooks.remove)
         self.weights_loaded()
+
+    def _has_peers(self) -> bool:
+        return self.position().world_size > 1
 
     def _hook_saves(self, parts: ModelParts, is_island: bool) -> SaveHooks:
         check = weakref.WeakMethod(self.restore_if_not_finite)
@@ -112,6 +117,16 @@ class TorchCore(WorkerCore):
             if name not in averaged and self._handle.accepts(name)
         }
 
+    def base_fingerprints(self) -> list[abi.Fingerprint]:
+        """Returns samples of the frozen weights, which must be the same in all workers."""
+        return list(fingerprints_of_base(self.net, self.unaveraged(), self.exchanged.values()))
+
+    def require_averaged_parameters(self) -> None:
+        """Raises an error if a parameter that is not averaged has changed, or has a gradient."""
+        if self._is_compared:
+            self._exchanged.scan()
+            self._unaveraged.check(steps=self._steps - 1)
+
     def local_averages(self) -> list[torch.Tensor]:
         """Returns this rank's part of each tensor of the moving averages."""
         return [
@@ -131,6 +146,14 @@ class TorchCore(WorkerCore):
 
     # Calls to the engine
 
+    def set_fingerprints(self, fingerprints: Sequence[abi.Fingerprint]) -> None:
+        self._has_fingerprints = True
+        super().set_fingerprints(fingerprints)
+
+    def batches(self, plan: abi.Plan) -> Iterator[list[int]]:
+        self._describe_base()
+        yield from super().batches(plan)
+
     def step(
         self, loss: SupportsFloat | None, consumed: int, counted: int, tokens: int
     ) -> abi.StepState:
@@ -140,6 +163,7 @@ class TorchCore(WorkerCore):
         return state
 
     def update_send(self, loss: SupportsFloat | None) -> None:
+        self._describe_base()
         self._count_step()
         super().update_send(loss)
         self._watch_step()
@@ -179,7 +203,7 @@ class TorchCore(WorkerCore):
         return is_finite
 
     def final_merge(self, wait: float | None, leaving: bool) -> MergeCore:
-        self._catch_up_with_model()
+        self._catch_up_with_model(leaving)
         return super().final_merge(wait, leaving)
 
     def keep_final_model(self) -> None:
@@ -201,26 +225,40 @@ class TorchCore(WorkerCore):
         self._report_load()
         return super()._call_and_read(read, function, *arguments)
 
+    def _describe_base(self) -> None:
+        """Lets the peers compare the base model of a program that uses the adapter directly."""
+        if self._has_fingerprints or not self._is_compared:
+            return
+        self._has_fingerprints = True
+        fingerprints = self.base_fingerprints()
+        if fingerprints:
+            self.set_fingerprints(fingerprints)
+
     def _count_step(self) -> None:
         self._steps += 1
         self.save_hooks.stepped()
         self._checked.clear()
-        if is_power_of_two(self._steps) or self._steps % SCAN_EVERY == 0:
+        is_pending = self._is_compared and self._unaveraged.is_pending
+        is_check_due = is_pending or is_power_of_two(self._steps)
+        if is_check_due or self._steps % SCAN_EVERY == 0:
             self._exchanged.scan()
+            if self._is_compared and (is_check_due or self._unaveraged.has_trainable()):
+                self._unaveraged.check(steps=self._steps - 1)
 
-    def _catch_up_with_model(self) -> None:
+    def _catch_up_with_model(self, leaving: bool) -> None:
         self._report_load()
         self._exchanged.scan()
-        for problem, watch in self._watches.items():
-            self._warnings.report(problem, watch.changed())
+        self._warnings.report(Problem.OwnBuffers, self._buffers.changed())
+        # A worker that leaves may be in an evaluation, and must still hand its updates over.
+        if self._is_compared and self._steps and not leaving:
+            self._unaveraged.check(self._steps)
 
     def _watch_step(self) -> None:
-        for problem, watch in self._watches.items():
-            self._warnings.report(problem, watch.step())
+        self._warnings.report(Problem.OwnBuffers, self._buffers.step())
 
     def _forget_samples(self) -> None:
-        for watch in self._watches.values():
-            watch.forget()
+        self._buffers.forget()
+        self._unaveraged.forget()
 
     def _report_load(self) -> None:
         has_loaded = self._load_hooks.take()

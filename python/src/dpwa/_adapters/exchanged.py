@@ -29,7 +29,6 @@ class ExchangedTensors:
     ) -> None:
         self._model = model
         self._names = selection.exchanged
-        self._frozen_names = selection.frozen
         self._handle = handle
         self._warnings = warnings
         self._paths = [name.split(".") for name in self._names]
@@ -40,7 +39,6 @@ class ExchangedTensors:
         self.values = {name: _held(tensors[name]) for name in self._names}
         #: the exchanged tensors that were still in the model at the last scan
         self.present: dict[str, torch.Tensor] = {}
-        self._initial_names = set(tensors)
         self._initial_forms = {name: _form_of(tensor) for name, tensor in self.values.items()}
         #: the name, identity, ``requires_grad`` and shape of all tensors at the last scan
         self._structure: list[tuple[str, int, bool, torch.Size]] = []
@@ -111,7 +109,7 @@ class ExchangedTensors:
         return tensor is found and (tensor is None or tensor.shape == shape)
 
     def _follow_changes(self, tensors: dict[str, torch.Tensor]) -> None:
-        """Updates ``present``, and warns about each tensor that is not averaged any more."""
+        """Updates ``present``, which leaves out the tensors that cannot be averaged any more."""
         remaining = {name: tensors[name] for name in self._names if name in tensors}
         sharded = [name for name, one in remaining.items() if self._model.problem_of_shards(one)]
         reshaped = [name for name, one in remaining.items() if one.shape != self._shape_of(name)]
@@ -119,25 +117,9 @@ class ExchangedTensors:
             self.values[name] = _with_shape(self.values[name], self._shape_of(name))
         unusable = {*sharded, *reshaped}
         self.present = {name: one for name, one in remaining.items() if name not in unusable}
-        self._warnings.report(Problem.ShardedParameters, sharded)
-
-        trained = {name: one for name, one in tensors.items() if one.requires_grad}
-        unfrozen = [name for name in self._frozen_names if name in trained]
-        self._warnings.report(Problem.UnfrozenParameters, unfrozen)
-
-        missing = [name for name in self._names if name not in tensors]
-        new = [name for name in trained if name not in self._initial_names]
-        changes = [f"{name} (removed)" for name in missing if not self._is_tied(name)]
-        changes += [f"{name} (shape changed)" for name in reshaped]
-        changes += [f"{name} (new)" for name in new if self._handle.accepts(name)]
-        self._warnings.report(Problem.ModelHasChanged, changes)
 
     def _shape_of(self, name: str) -> torch.Size:
         return self._initial_forms[name][0]
-
-    def _is_tied(self, missing_name: str) -> bool:
-        """A scan lists tied parameters under their first name only, but a lookup finds each."""
-        return isinstance(find(self._model.net, missing_name.split(".")), torch.nn.Parameter)
 
 
 def _form_of(tensor: torch.Tensor) -> tuple[torch.Size, torch.dtype]:

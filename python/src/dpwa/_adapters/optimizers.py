@@ -85,15 +85,18 @@ class Optimizers:
         #: tensors that an optimizer updates but that are not part of the model
         self.foreign: list[torch.Tensor] = []
 
-        names = {_identity(parameter): name for name, parameter in parameters.items()}
+        names = {memory_of(parameter): name for name, parameter in parameters.items()}
+        for tensor in self.parameters():
+            name = names.get(memory_of(tensor))
+            if name is None:
+                self.foreign.append(tensor)
+            else:
+                self.trained.add(name)
+
+    def parameters(self) -> list[torch.Tensor]:
+        """Returns the tensors that the optimizers have now."""
         groups = [group for optimizer in self.all for group in optimizer.param_groups]
-        for group in groups:
-            for tensor in group["params"]:
-                name = names.get(_identity(tensor))
-                if name is None:
-                    self.foreign.append(tensor)
-                else:
-                    self.trained.add(name)
+        return [tensor for group in groups for tensor in group["params"]]
 
     def repair(self, in_any_rank: Callable[[bool], bool] = bool) -> None:
         """Zeroes the state of each optimizer that has a non-finite value.
@@ -247,7 +250,7 @@ def _innermost(optimizer: object) -> torch.optim.Optimizer:
     return cast(torch.optim.Optimizer, optimizer)
 
 
-def _identity(tensor: torch.Tensor) -> Hashable:
+def memory_of(tensor: torch.Tensor) -> Hashable:
     """Returns a key that is equal for tensors with the same memory.
 
     An optimizer may have been given ``p.detach().float()``, which is another object than a float32

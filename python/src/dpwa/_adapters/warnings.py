@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 import torch
 
@@ -16,23 +16,6 @@ MAX_LISTED_NAMES = 5
 class Problem(enum.Enum):
     """The text of each warning. Its name becomes the ``event_name`` of the log record."""
 
-    ShardedParameters = (
-        "These parameters are sharded and cannot be averaged: %s. Each worker needs the whole "
-        "model."
-    )
-    UnfrozenParameters = (
-        "These parameters are trained but not averaged, because they were frozen when the worker "
-        "was created: %s. Pass include_frozen=True to average them."
-    )
-    ModelHasChanged = (
-        "These tensors are not averaged, because the model has changed since the worker was "
-        "created: %s. Finish building the model before you pass it to Dpwa."
-    )
-    FrozenParametersChange = (
-        "These frozen parameters changed during training, but are not averaged: %s. To average "
-        "them (for example, for an EMA), pass include_frozen=True. To keep them local and "
-        "silence this warning, add them to `exclude`."
-    )
     OwnBuffers = (
         "These buffers changed during training, but are not averaged, so each worker keeps its own "
         "values: %s. To average a learned buffer such as a codebook, name it in `include`, as in "
@@ -62,10 +45,14 @@ class ModelWarnings:
         if not new:
             return
         self._reported.update(new)
-        listed = ", ".join(new[:MAX_LISTED_NAMES])
-        if len(new) > MAX_LISTED_NAMES:
-            listed += f" and {len(new) - MAX_LISTED_NAMES} more"
-        LOGGER.warning(problem.value, listed, extra={"event_name": problem.name})
+        LOGGER.warning(problem.value, listed(new), extra={"event_name": problem.name})
+
+
+def listed(names: Sequence[str]) -> str:
+    """Returns the first few names, and the number of the others."""
+    text = ", ".join(names[:MAX_LISTED_NAMES])
+    others = len(names) - MAX_LISTED_NAMES
+    return f"{text} and {others} more" if others > 0 else text
 
 
 def warn_of_all_reduce(nets: Iterable[torch.nn.Module], workers: int) -> None:

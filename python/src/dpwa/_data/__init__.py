@@ -14,7 +14,7 @@ the samples of each batch from those that the model has not trained on yet:
 A *pass* is one iteration over a loader. It need not line up with an epoch of the run.
 """
 
-from .content import DataHashes, describe_samples
+from .content import DataHashes, describe_samples, sample_fields
 from .divide import divide, workers_per_step
 from .feed import Feed
 from .loaders import length_of, share_of, steps_per_epoch
@@ -29,6 +29,7 @@ __all__ = [
     "divide",
     "length_of",
     "plan_for",
+    "sample_fields",
     "share_of",
     "steps_per_epoch",
     "workers_per_step",

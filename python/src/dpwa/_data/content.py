@@ -1,4 +1,4 @@
-"""Hashes a worker's data, so that its peers can check that they have the same.
+"""Samples a worker's data, so that its peers can check that they have the same.
 
 The engine hands out positions. That only divides the data correctly if a position means the same
 sample in every worker, so the workers compare both their order and the content of some samples.
@@ -7,48 +7,41 @@ sample in every worker, so the workers compare both their order and the content 
 from __future__ import annotations
 
 import itertools
+import math
 import zlib
+from collections.abc import Iterator
 from typing import Any
 
 from torch.utils.data import DataLoader
 
-from .._process.randomness import Generators
+from .._process.randomness import Generators, seed_host
 from .feed import DataMode, Feed
-from .hashes import PRIME_STRIDE, StableHash, combined, fields_of, stable_hash
+from .fields import Field, Sample, elements_of, fields_in, tokens
+from .hashes import PRIME_STRIDE, StableHash
 from .loaders import data_loader_of, length_of, processes_of
 from .orders import HASHED_INDICES, ComputedOrder
 from .samplers import is_length_grouped, layers_of
 from .share import Share
 
-# The number of samples that the workers compare. If a tenth of the dataset differs, they notice
-# that with a probability of 97%.
+# The number of samples that the workers compare. If a tenth of the labels differ, they notice that
+# with a probability of 97%.
 COMPARED = 32
 
 
 class DataHashes:
     """The hashes of a feed.
 
-    Call :meth:`sample` before the worker enters the run, and the others after.
-
     A hash of 0, or an empty one, tells the peers not to compare. That is the case if each worker
-    has its own data, or if the data cannot be read twice with the same result.
+    has its own data, or if a stream cannot be read twice with the same result.
     """
 
     def __init__(self, feed: Feed) -> None:
         self._feed = feed
-        self._sampled = StableHash()
-
-    def sample(self) -> StableHash:
-        """Reads some samples, and hashes their content. It does not need the plan of the run."""
-        self._sampled = _hash_content(self._feed)
-        return self._sampled
 
     def content(self) -> StableHash:
-        """Returns the result of :meth:`sample`, or a divided stream's hash of what it has read."""
+        """Returns a divided stream's hash of what it has read."""
         stream = self._feed.planned_stream
-        if stream is None:
-            return self._sampled
-        return stream.content
+        return StableHash() if stream is None else stream.content
 
     def order(self) -> int:
         """Returns the hash of the order once the plan has been declared."""
@@ -69,66 +62,130 @@ def describe_samples(feed: Feed) -> str:
     return f" on {feed.share.order.samples} samples (hash {_hash_order(feed):08x})"
 
 
+def sample_fields(feed: Feed) -> list[Field]:
+    """Returns what the workers compare of the data that they divide. It needs no plan."""
+    if feed.parts:
+        return [
+            field._replace(name=f"{field.name} of loader {number}")
+            for number, part in enumerate(feed.parts, 1)
+            for field in sample_fields(part)
+        ]
+    share = feed.share
+    if share is None or feed.has_own_data or not feed.reads_loader:
+        return []
+    if feed.stream is not None:
+        # If the stream's items are whole batches, another batch size must not get a worker refused.
+        return feed.stream.repeatable_fields() if share.batching.size else []
+
+    loader = data_loader_of(feed.loader)
+    if _has_own_order(share):
+        return _read_fields(loader, _spread_indices(loader))
+    is_standard = isinstance(share.order, ComputedOrder)
+    indices = (is_standard and _spread_indices(loader)) or _first_indices(loader, share)
+    return [*_read_fields(loader, indices), _order_field(loader, share)]
+
+
 def _hash_order(feed: Feed) -> int:
     """Hashes the order of the sampler, and the indices of the dataset if that is a ``Subset``."""
     assert feed.share is not None
-    subset = getattr(data_loader_of(feed.loader).dataset, "indices", ())
-    indices = []
-    if hasattr(subset, "__getitem__"):
-        indices = [int(index) for index in subset[:HASHED_INDICES]]
+    indices = _subset_indices(data_loader_of(feed.loader))
     return zlib.crc32(repr(indices).encode(), feed.share.order.hash())
 
 
-def _hash_content(feed: Feed) -> StableHash:
-    if feed.parts:
-        return combined([_hash_content(part) for part in feed.parts])
-    if feed.share is None or feed.has_own_data or not feed.reads_loader:
-        return StableHash()
-    if feed.stream is None:
-        return _hash_samples(data_loader_of(feed.loader), feed.share)
-    if not feed.share.batching.size:
-        # The stream's items are whole batches. Another batch size must not get a worker rejected.
-        return StableHash()
-    return feed.stream.probed
+def _subset_indices(loader: DataLoader) -> list[int]:
+    subset = getattr(loader.dataset, "indices", ())
+    if not hasattr(subset, "__getitem__"):
+        return []
+    return [int(index) for index in subset[:HASHED_INDICES]]
 
 
-def _hash_samples(loader: DataLoader, share: Share) -> StableHash:
-    """Reads a few samples twice, and hashes the fields that are not augmented at random."""
-    indices = _indices_to_compare(loader, share)
+def _has_own_order(share: Share) -> bool:
+    """Returns whether the order may differ between workers that have the same data.
 
+    A longer date in a prompt changes an order by length, and a sampler may have random numbers
+    that Dpwa cannot seed.
+    """
+    is_grouped = any(is_length_grouped(layer) for layer in layers_of(share.whole))
+    return is_grouped or share.order.hash() != share.order.hash()
+
+
+def _order_field(loader: DataLoader, share: Share) -> Field:
+    """Returns the order as a field, with a hash of a part of it in place of each sample."""
+    entries = [*share.order.first_entries(), *_subset_indices(loader)]
+    length = max(1, math.ceil(len(entries) / COMPARED))
+    parts = [entries[start : start + length] for start in range(0, len(entries), length)]
+    return Field("order", [tokens([zlib.crc32(repr(part).encode())]) for part in parts])
+
+
+def _spread_indices(loader: DataLoader) -> list[Any]:
+    """Returns indices from all over the dataset, because its first samples may be of one class."""
+    size = length_of(loader.dataset) or 0
+    return [number * PRIME_STRIDE % size for number in range(min(size, COMPARED))]
+
+
+def _first_indices(loader: DataLoader, share: Share) -> list[Any]:
+    """Returns indices from all over the first entries of a sampler, which may skip some samples."""
+    entries = list(itertools.islice(share.order.one_pass(seed=0, epoch=0), HASHED_INDICES))
+    are_batches = loader.batch_sampler is not None and share.batching.size is None
+    if are_batches:
+        entries = list(itertools.chain.from_iterable(entries))
+    count = min(len(entries), COMPARED)
+    return [entries[number * PRIME_STRIDE % len(entries)] for number in range(count)]
+
+
+def _read_fields(loader: DataLoader, indices: list[Any]) -> list[Field]:
+    """Returns the fields of some samples that depend only on the index, and perhaps on the seed.
+
+    Augmented images count too, because they may be all that shows another order of the classes.
+    The last read goes backwards, which exposes what depends on earlier reads, such as a mosaic.
+    """
+    count = len(indices)
+    first = list(enumerate(indices))
+    reseeded = list(enumerate(indices, start=count))
+    try:
+        with Generators(0).active():
+            samples = _read(loader, [*first, *reseeded, *reversed(first)])
+            fields = fields_in(list(itertools.islice(samples, count)))
+            with_other_seeds = fields_in(list(itertools.islice(samples, count)))
+            if fields == with_other_seeds:
+                return fields
+            repeated = fields_in(list(samples)[::-1])
+    except Exception:
+        # A broken sample fails again during the training, where the script expects the error.
+        return []
+    return [
+        field if field in with_other_seeds else field.as_random()
+        for field in fields
+        if field in repeated and (field.is_numeric or field in with_other_seeds)
+    ]
+
+
+def _read(loader: DataLoader, reads: list[tuple[int, Any]]) -> Iterator[Sample]:
+    """Reads a sample for each pair of a seed and an index."""
     # A dataset may open its files on first use. If the script leaves that to loader processes,
     # this read must not open them in their parent.
     options = processes_of(loader)
     if options:
         options["num_workers"] = 1
 
-    try:
-        with Generators(0).active():
-            twice = DataLoader(
-                loader.dataset,
-                batch_size=None,
-                sampler=indices * 2,
-                collate_fn=fields_of,
-                **options,
-            )
-            reads = list(twice)
-            return stable_hash(reads[: len(indices)], reads[len(indices) :])
-    except Exception:
-        # A broken sample fails again during the training, where the script expects the error.
-        return StableHash()
+    seeds, indices = zip(*reads)
+    samples = DataLoader(
+        loader.dataset,
+        batch_size=None,
+        sampler=[indices[0], *indices],  # the first one only lets the collate function run
+        collate_fn=_SeedingCollate(list(seeds)),
+        **options,
+    )
+    return itertools.islice(samples, 1, None)
 
 
-def _indices_to_compare(loader: DataLoader, share: Share) -> list[Any]:
-    first = list(itertools.islice(share.order.one_pass(seed=0, epoch=0), COMPARED))
-    are_batches = loader.batch_sampler is not None and share.batching.size is None
-    if are_batches:
-        first = list(itertools.islice(itertools.chain.from_iterable(first), COMPARED))
+class _SeedingCollate:
+    """Converts a sample, and seeds the process that has read it for the next one."""
 
-    # The order of these samplers may depend on the batch size, or begin with only one class.
-    # Indices from all over the dataset are then a better choice than the first ones.
-    is_grouped = any(is_length_grouped(layer) for layer in layers_of(share.whole))
-    if is_grouped or isinstance(share.order, ComputedOrder):
-        size = length_of(loader.dataset)
-        if size:
-            return [number * PRIME_STRIDE % size for number in range(min(size, COMPARED))]
-    return first
+    def __init__(self, seeds: list[int]) -> None:
+        self._seeds = seeds
+
+    def __call__(self, sample: object) -> Sample:
+        if self._seeds:
+            seed_host(self._seeds.pop(0))
+        return elements_of(sample)

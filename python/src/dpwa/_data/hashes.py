@@ -1,4 +1,4 @@
-"""Hashes by which workers compare samples and tensors that should be equal.
+"""Hashes that tell whether a stream repeats itself, and whether frozen tensors are equal.
 
 Equal data do not always have equal bytes. Samples are augmented at random, floats differ in their
 last bits between machines, and paths differ in their folders. A sample is therefore split into
@@ -69,22 +69,14 @@ def stable_hash(
         stable[name] = column
     if not stable:
         return StableHash()
-    return _nonempty_hash(list(stable), list(stable.values()))
-
-
-def combined(hashes: Sequence[StableHash]) -> StableHash:
-    """Returns one hash for the data of several loaders."""
-    parts = [one.parts for one in hashes]
-    if not any(parts):
-        return StableHash()
-    return _nonempty_hash(parts, [one.values for one in hashes])
+    return StableHash(_crc(list(stable)) | 1, _crc(list(stable.values())))
 
 
 def fields_of(sample: object) -> Fields:
     """Returns a hash of each tensor, array, list, number and string in a sample."""
     if isinstance(sample, (list, tuple)) and len(sample) <= MAX_FIELDS:
         sample = dict(enumerate(sample))
-    elif _is_plain_object(sample):
+    elif is_plain_object(sample):
         sample = vars(sample)
     return dict(_fields(sample, path=()))
 
@@ -107,7 +99,7 @@ def summary_of_tensor(tensor: torch.Tensor) -> tuple[tuple[int, ...], list[float
         return None
 
 
-def _is_plain_object(value: object) -> bool:
+def is_plain_object(value: object) -> bool:
     """Returns whether a sample keeps its fields in attributes."""
     if isinstance(value, (Mapping, Sequence)):
         return False
@@ -141,7 +133,8 @@ def _hash_of_list(values: Sequence[object]) -> int:
 def _summary(value: object) -> object:
     """Returns content that is the same on every machine, or ``None`` for an unknown type."""
     if isinstance(value, (str, os.PathLike)):
-        return _without_folders(os.fspath(value))
+        text = os.fspath(value)
+        return without_folders(text) if is_path(text) else text
     if isinstance(value, (bytes, int)):
         return value
     if isinstance(value, float):
@@ -153,10 +146,12 @@ def _summary(value: object) -> object:
     return None
 
 
-def _without_folders(text: str) -> str:
-    if PATH_PATTERN.fullmatch(text) or os.path.exists(text[:MAX_PATH_LENGTH]):
-        return text.replace("\\", "/").rpartition("/")[2]
-    return text
+def is_path(text: str) -> bool:
+    return bool(PATH_PATTERN.fullmatch(text)) or os.path.exists(text[:MAX_PATH_LENGTH])
+
+
+def without_folders(path: str) -> str:
+    return path.replace("\\", "/").rpartition("/")[2]
 
 
 def _summary_of_array(value: object) -> object:
@@ -168,10 +163,6 @@ def _summary_of_array(value: object) -> object:
     count = ELEMENTS if array.size else 0
     elements = array.flat[numpy.arange(count) * PRIME_STRIDE % max(1, array.size)]
     return array.shape, summary_of_tensor(torch.tensor(elements.tolist(), device="cpu"))
-
-
-def _nonempty_hash(parts: Sequence[object], values: Sequence[object]) -> StableHash:
-    return StableHash(_crc(parts) | 1, _crc(values))
 
 
 def _crc(value: object) -> int:

@@ -55,10 +55,14 @@ class Order:
         """Iterates over all entries of an epoch, without drawing from the engine."""
         raise NotImplementedError
 
+    def first_entries(self) -> list[object]:
+        """Returns the entries by which workers compare their orders."""
+        entries = itertools.islice(self.one_pass(seed=0, epoch=0), HASHED_INDICES)
+        return [_plain(entry) for entry in entries]
+
     def hash(self) -> int:
         """Returns a hash that is equal in workers that have the same order."""
-        entries = list(itertools.islice(self.one_pass(seed=0, epoch=0), HASHED_INDICES))
-        return zlib.crc32(repr(_plain(entries)).encode())
+        return zlib.crc32(repr(self.first_entries()).encode())
 
 
 def order_of(whole: object, entries: SizedSampler, own_rank: int | None) -> Order:

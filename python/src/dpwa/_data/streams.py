@@ -8,9 +8,10 @@ import functools
 import itertools
 import json
 from collections.abc import Iterable, Iterator, MutableMapping, Sequence
-from typing import Any, TypedDict
+from typing import Any, NamedTuple, TypedDict
 
 from .._worker.core import Drawn
+from .fields import Field, Sample, elements_of, fields_in
 from .hashes import Fields, StableHash, fields_of, stable_hash
 from .orders import Order
 from .reader import Reader, epoch_and_offset
@@ -43,6 +44,13 @@ class StreamState(TypedDict):
     bookmarks: dict[str, Sequence[Any]]  #: a Bookmark for each shard
 
 
+class _Probe(NamedTuple):
+    """The first items of a stream in one read."""
+
+    hashes: list[Fields]
+    samples: list[Sample]
+
+
 class StreamOrder(Order):
     """The items of an ``IterableDataset``, or the indices of a sampler that has no length.
 
@@ -64,6 +72,7 @@ class StreamOrder(Order):
     ) -> None:
         self.samples = samples
         self._seed_offset = seed_offset
+        self._loader_processes = processes.get("num_workers", 0)
         self._whole = Shard(stream, processes)
         self.shards = self._whole.count_parts()
         self._readers: dict[str, Reader[Shard]] = {}  #: the most recently used one comes last
@@ -76,13 +85,27 @@ class StreamOrder(Order):
         return {**vars(self), "_readers": {}}
 
     @functools.cached_property
-    def probed(self) -> StableHash:
-        """A hash of the fields that are equal in two reads of the first items."""
+    def _two_reads(self) -> tuple[_Probe, _Probe]:
         first = self._read_first_items()
         second = self._read_first_items()
-        if not first:
+        if not first.hashes:
             raise ValueError("The stream has no items.")
-        return stable_hash(first, second, must_vary=True)
+        return first, second
+
+    @functools.cached_property
+    def probed(self) -> StableHash:
+        """A hash of the fields that are equal in two reads of the first items."""
+        first, second = self._two_reads
+        return stable_hash(first.hashes, second.hashes, must_vary=True)
+
+    def repeatable_fields(self) -> list[Field]:
+        """Returns those fields themselves. Any measurement among them may depend on the seed."""
+        first, second = (fields_in(read.samples) for read in self._two_reads)
+        return [
+            field.as_random(self._loader_processes) if field.is_numeric else field
+            for field in first
+            if field in second
+        ]
 
     @property
     def content(self) -> StableHash:
@@ -163,9 +186,12 @@ class StreamOrder(Order):
         self._readers.clear()
         self._whole.rewind()
 
-    def _read_first_items(self) -> list[Fields]:
-        items = itertools.islice(self.one_pass(seed=0, epoch=0), PROBED)
-        return [fields_of(item) for item in items]
+    def _read_first_items(self) -> _Probe:
+        probe = _Probe([], [])
+        for item in itertools.islice(self.one_pass(seed=0, epoch=0), PROBED):
+            probe.hashes.append(fields_of(item))
+            probe.samples.append(elements_of(item))
+        return probe
 
     def _reader_of(self, drawn: Drawn) -> Reader[Shard]:
         key = f"{drawn.seed} {drawn.shard}/{drawn.shards}"

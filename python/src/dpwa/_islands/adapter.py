@@ -117,7 +117,7 @@ class IslandCore(TorchCore):
         # mode.
         with torch.inference_mode(False):
             self._reshard()
-            self._catch_up_with_model()
+            self._catch_up_with_model(leaving)
             state = self._exchange("merge the models", merge_in_rank_0)
         collective = CollectiveMerge(self, self._island, own, state)
         return MergeCore(local=own or PassiveMerge(self, collective), collective=collective)
@@ -130,6 +130,9 @@ class IslandCore(TorchCore):
     def serve(self, request: Request) -> bool:
         with self._island.request(request):
             return super().serve(request)
+
+    def _has_peers(self) -> bool:
+        return self._island.rank == 0 and super()._has_peers()
 
     def _open(self, tensors: Sequence[ModelTensor], options: WorkerOptions) -> Selection:
         # The ranks compare their purposes, so the hash makes ranks with different models fail.

@@ -17,7 +17,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 28
+ABI = 29
 BUFFERS = 16
 SLOPE_LAG = 8
 SCHEDULE_SAMPLES = 500
@@ -310,6 +310,17 @@ class Fingerprint(Structure):
         ("count", c_int32),
         ("name", c_char_p),
         ("values", POINTER(c_float)),
+        ("quantization_error", c_float),
+    ]
+
+
+class Field(Structure):
+    _fields_ = [
+        ("is_numeric", c_int32),
+        ("samples", c_int32),
+        ("name", c_char_p),
+        ("lengths", POINTER(c_int32)),
+        ("elements", POINTER(c_float)),
     ]
 
 
@@ -455,6 +466,7 @@ FUNCTIONS: Any = {
     "dpwa_schedule_end": (c_int32, [c_double, POINTER(c_double), c_int32, POINTER(c_double)]),
     "dpwa_scale_betas": (c_int32, [POINTER(Scale), POINTER(c_double)]),
     "dpwa_set_fingerprints": (c_int32, [c_int64, POINTER(Fingerprint), c_int32]),
+    "dpwa_set_samples": (c_int32, [c_int64, POINTER(Field), c_int32]),
     "dpwa_find_run": (c_int32, [c_int64, POINTER(c_int32)]),
     "dpwa_enter": (c_int32, [c_int64, POINTER(c_int32)]),
     "dpwa_publish_state": (c_int32, [c_int64, c_int32, c_char_p]),

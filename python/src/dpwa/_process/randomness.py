@@ -14,7 +14,7 @@ import torch
 def seed_all(seed: int) -> None:
     """Seeds all generators, including those of the GPUs."""
     torch.manual_seed(seed % 2**32)
-    _seed_host(seed)
+    seed_host(seed)
 
 
 class _State(NamedTuple):
@@ -40,7 +40,7 @@ class Generators:
 
     def reseed(self, seed: int) -> None:
         """Seeds the generators. Call it within :meth:`active`."""
-        _seed_host(seed)
+        seed_host(seed)
         for generator in self._others:
             generator.manual_seed(seed % 2**32)
 
@@ -73,7 +73,8 @@ class Generators:
             generator.set_state(own)
 
 
-def _seed_host(seed: int) -> None:
+def seed_host(seed: int) -> None:
+    """Seeds the generators of the CPU."""
     seed %= 2**32
     torch.default_generator.manual_seed(seed)
     random.seed(seed)

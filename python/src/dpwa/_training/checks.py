@@ -10,13 +10,12 @@ from typing import Any, Callable
 import torch
 
 from .._adapters.changes import Hook
-from .._data import DataHashes, Feed
-from .._data.hashes import Fields, fields_of, stable_hash, summary_of_tensor
-from .._native.abi import FROZEN_WEIGHTS, Fingerprint, Hashes
+from .._data import DataHashes, Feed, sample_fields
+from .._data.hashes import Fields, fields_of, stable_hash
+from .._native.abi import Hashes
 from ..adapters.pytorch import DpwaPyTorchAdapter
 from . import fingerprints
 from .recipe import Recipe
-from .resumption import saved_changed_frozen
 
 # The frozen tensors are read before the first step and after this one. Those that have changed by
 # then are meant to.
@@ -51,43 +50,33 @@ class ConsistencyChecks:
         self._optimizers: Sequence[torch.optim.Optimizer] = ()
         self._hashes = Hashes()
         self._frozen_at_start: Fields = {}
-        self._fingerprints: list[Fingerprint] = []
-        #: The frozen matrices that have a fingerprint, with their summaries at the start.
-        self._sampled: dict[str, tuple[torch.Tensor, object]] = {}
-        self._changed_frozen: set[str] = set()
         self._is_active = False
         self.batches = FirstBatches(models, lambda digest: self._publish(first_batches=digest))
 
-    def describe_experiment(self, recipe: Recipe) -> None:
+    def describe_experiment(
+        self, recipe: Recipe, frozen_models: Mapping[str, torch.nn.Module]
+    ) -> None:
         """Samples the experiment as it is now. Call it before the worker enters the run."""
         engine = self._engine
         self._optimizers = recipe.optimizers
-        self._changed_frozen.update(saved_changed_frozen(recipe.optimizers[-1]))
-        self._set_fingerprints(
+        engine.set_fingerprints(
             [
                 *fingerprints.of_optimizers(recipe.optimizers, is_resumed=recipe.steps_done > 0),
                 *fingerprints.of_foreign_optimizer(recipe),
                 *fingerprints.of_options(recipe, self._feed),
                 *fingerprints.of_lora(engine.net),
-                *fingerprints.of_weights(engine.unaveraged(), engine.exchanged.values()),
                 fingerprints.of_batch(self._feed),
+                *engine.base_fingerprints(),
+                *fingerprints.of_frozen_models(frozen_models, engine.net),
             ]
         )
-        content = self._data.sample()
-        self._is_active = True
-        self._publish(content_parts=content.parts, content=content.values)
+        engine.set_samples([field.to_native() for field in sample_fields(self._feed)])
 
     def begin(self) -> None:
         """Publishes the hashes that depend on the plan. Call it before the first step."""
         order = self._data.order()
         content = self._data.content()
         self._frozen_at_start = self._read_frozen()
-        names = {one.name.decode() for one in self._fingerprints if one.kind == FROZEN_WEIGHTS}
-        self._sampled = {
-            name: (matrix, summary_of_tensor(matrix))
-            for name, matrix in self._engine.unaveraged().items()
-            if name in names
-        }
         self._is_active = True
         self._publish(order=order, content_parts=content.parts, content=content.values)
 
@@ -102,24 +91,12 @@ class ConsistencyChecks:
         if self._hashes.content_parts and self._data.has_stream_differed():
             self._publish(content_parts=0, content=0)
 
-    def changed_frozen(self) -> list[str]:
-        """Returns the names of the sampled frozen matrices that the script has changed so far.
-
-        A checkpoint has their later values, so a worker that resumes must not compare them.
-        """
-        for name, (matrix, at_start) in self._sampled.items():
-            if summary_of_tensor(matrix) != at_start:
-                self._changed_frozen.add(name)
-        return sorted(self._changed_frozen)
-
     def end(self) -> None:
         self._is_active = False
         self.batches.remove()
 
     def _publish_frozen(self) -> None:
         """Publishes a hash of the tensors that are not averaged, and have stayed constant."""
-        self._set_fingerprints(self._fingerprints)
-
         frozen = stable_hash([self._frozen_at_start], [self._read_frozen()])
         self._publish(frozen_parts=frozen.parts, frozen=frozen.values)
 
@@ -128,11 +105,6 @@ class ConsistencyChecks:
         # the shape in the name, only tensors of equal size are compared.
         tensors = self._engine.unaveraged()
         return fields_of({f"{name} {tuple(one.shape)}": one for name, one in tensors.items()})
-
-    def _set_fingerprints(self, samples: list[Fingerprint]) -> None:
-        changed = self.changed_frozen()
-        self._fingerprints = [one for one in samples if one.name.decode() not in changed]
-        self._engine.set_fingerprints(self._fingerprints)
 
     def _publish(self, **hashes: int) -> None:
         """Sets fields of ``dpwa_hashes``, and keeps the others."""

@@ -8,7 +8,7 @@ import enum
 import os
 import sys
 import weakref
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Callable
 
 import torch
@@ -90,6 +90,7 @@ class TrainingCore:
         result: The result of the final merge, or ``None`` until then.
         has_entered: Whether this worker has peers, and has got the run's weights.
         callbacks: Set by an integration: the callbacks, which may hold copies of the weights.
+        frozen_models: Set by an integration: the models beside the trained one, by their names.
         is_unchanged_program: Set by an integration: whether the script knows nothing of Dpwa.
         on_next_training: Set while workers stand by: called if the script creates another training.
     """
@@ -117,6 +118,7 @@ class TrainingCore:
         self.loss: torch.Tensor | float | None = None
         self.tokens = 0
         self.callbacks: Sequence[object] = ()
+        self.frozen_models: Mapping[str, torch.nn.Module] = {}
         self.is_unchanged_program = False
         self.on_next_training: Callable[[], None] | None = None
         self._preemption: Preemption | None = None
@@ -139,13 +141,7 @@ class TrainingCore:
 
         self._checks = ConsistencyChecks(self.worker, feed, recipe.models if self.has_peers else [])
         self.resumption = Resumption(
-            self.worker,
-            recipe,
-            feed,
-            self.position,
-            self.schedules,
-            self.world_size,
-            self._checks.changed_frozen,
+            self.worker, recipe, feed, self.position, self.schedules, self.world_size
         )
         self.boundaries = StepBoundaries(optimizers, feed, self._end_step)
         self.skips = SkippedSteps(optimizers, feed)
@@ -230,7 +226,7 @@ class TrainingCore:
         """
         if self.has_entered:
             return True
-        self._checks.describe_experiment(self.recipe)
+        self._checks.describe_experiment(self.recipe, self.frozen_models)
         if self.engine.find_run():
             self._declare_plan(will_train=True)
             self._take_run_weights()
@@ -243,7 +239,7 @@ class TrainingCore:
         """
         self._declare_plan(will_train)
         if self.has_peers and not self.has_entered:
-            self._checks.describe_experiment(self.recipe)
+            self._checks.describe_experiment(self.recipe, self.frozen_models)
             self._take_run_weights()
 
     def _declare_plan(self, will_train: bool) -> None:
@@ -330,6 +326,8 @@ class TrainingCore:
         # A hook usually checks this, but the load_state_dict() of bitsandbytes runs no hooks.
         self.resumption.check_load()
         self.boundaries.require_batch()
+        if not self.boundaries.taken:
+            self.engine.require_averaged_parameters()
         if optimizer is self.recipe.optimizers[-1]:
             self.schedules.warn_if_local()
 

@@ -13,15 +13,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import torch
 
+from .._adapters.base_model import fingerprints_of_base
+from .._adapters.names import named_parameters
 from .._data import Feed
-from .._data.hashes import ELEMENTS, summary_of_tensor
 from .._native import abi
 from .._process.options import as_list
 from .recipe import Recipe
 from .resumption import KEY
-
-# The number of frozen matrices that are sampled.
-MATRICES = 8
 
 # The other settings, such as eps, fused and the class of an Adam, often depend on the device.
 SETTINGS = {
@@ -71,32 +69,16 @@ def of_options(recipe: Recipe, feed: Feed) -> Iterator[abi.Fingerprint]:
         yield _create(abi.SETTING, "divide_accumulation", [feed.divides_accumulation])
 
 
-def of_weights(
-    frozen: Mapping[str, torch.Tensor], trained: Iterable[torch.Tensor]
+def of_frozen_models(
+    models: Mapping[str, torch.nn.Module], trained: torch.nn.Module
 ) -> Iterator[abi.Fingerprint]:
-    """Yields a few values from the middle of some frozen matrices, which identify a base model."""
-    matrices = [
-        (name, tensor)
-        for name, tensor in frozen.items()
-        if isinstance(tensor, torch.nn.Parameter) and tensor.dim() > 1
-    ]
-    if not matrices:
-        return
-
-    trained_summaries = [summary_of_tensor(tensor) for tensor in trained if tensor.dim() > 1]
-    stride = 1 + len(matrices) // MATRICES
-    for name, matrix in matrices[::stride]:
-        is_quantized = not matrix.is_floating_point() or matrix.element_size() == 1
-        if is_quantized:
-            continue
-        # A frozen copy of a trained matrix, such as a moving average, is no base model. Each worker
-        # may have initialized it at random.
-        summary = summary_of_tensor(matrix)
-        if summary is None or summary in trained_summaries:
-            continue
-        start = matrix.numel() // (2 * ELEMENTS) * ELEMENTS
-        values = matrix.detach().reshape(-1)[start : start + ELEMENTS]
-        yield _create(abi.FROZEN_WEIGHTS, name, values.tolist())
+    """Yields samples of the models beside the trained one, such as a text encoder."""
+    weights = [one for one in trained.parameters() if one.requires_grad]
+    seen = set(map(id, trained.parameters()))
+    for name, model in models.items():
+        frozen = {key: one for key, one in named_parameters(model) if id(one) not in seen}
+        seen.update(map(id, frozen.values()))
+        yield from fingerprints_of_base(model, frozen, weights, prefix=f"{name}.")
 
 
 def of_lora(net: torch.nn.Module) -> Iterator[abi.Fingerprint]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import weakref
-from typing import Any, Callable, TypedDict
+from typing import Any, TypedDict
 
 import torch
 
@@ -42,7 +42,6 @@ class SavedRun(TypedDict):
     stream: StreamState | None
     is_finished: bool
     split: int  #: the parts into which the workers divide the gradient accumulation
-    changed_frozen: list[str]  #: the frozen matrices that the script has changed, such as a teacher
 
 
 class Resumption:
@@ -65,7 +64,6 @@ class Resumption:
         position: Position,
         schedules: Schedules,
         world_size: int,
-        find_changed_frozen: Callable[[], list[str]],
     ) -> None:
         self.clock = 0.0
         self.loaded: LoadedCheckpoint | None = None
@@ -76,7 +74,6 @@ class Resumption:
         self._position = position
         self._schedules = schedules
         self._world_size = world_size
-        self._find_changed_frozen = find_changed_frozen
 
         self._has_resumed = False
         self._plan_data: int | None = None
@@ -120,7 +117,6 @@ class Resumption:
             stream=self._feed.stream_state(),
             is_finished=self._is_finished,
             split=self._feed.split,
-            changed_frozen=self._find_changed_frozen(),
         )
         return json.dumps(saved)
 
@@ -301,12 +297,6 @@ class Resumption:
         if feed.whole is not None:
             epochs_done = steps_done * (feed.epochs or 0) // self._position.steps
             self._position.loop_epoch = loop_epoch or epochs_done
-
-
-def saved_changed_frozen(optimizer: torch.optim.Optimizer) -> list[str]:
-    """Returns the frozen matrices that no longer had their initial values in the checkpoint."""
-    saved = _parse(optimizer.param_groups[0].get(KEY))
-    return saved.get("changed_frozen", []) if saved else []
 
 
 def saved_split(optimizer: torch.optim.Optimizer) -> int:

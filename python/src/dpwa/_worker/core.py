@@ -73,8 +73,13 @@ class WorkerCore:
         array = (abi.Fingerprint * len(fingerprints))(*fingerprints)
         self._handle.notify(self._engine.dpwa_set_fingerprints, array, len(array))
 
+    def set_samples(self, fields: Sequence[abi.Field]) -> None:
+        """Sets the data that must match those of the run. Call it before :meth:`enter`."""
+        array = (abi.Field * len(fields))(*fields)
+        self._handle.notify(self._engine.dpwa_set_samples, array, len(array))
+
     def describe_data(self, hashes: abi.Hashes) -> None:
-        """Sets the hashes with which the workers compare their data and frozen tensors."""
+        """Sets the hashes with which the workers compare their batches and frozen tensors."""
         self._handle.notify(self._engine.dpwa_describe_data, hashes)
 
     def find_run(self) -> bool:

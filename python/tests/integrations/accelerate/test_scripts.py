@@ -227,6 +227,12 @@ class TestRefusals:
         assert len(script.notes("steps", "w1")) <= 2 * most_steps
         assert script.notes("saves") == []
 
+    def test_a_worker_whose_frozen_model_differs(self, script, tmp_path):
+        (tmp_path / "ready-w2").touch()
+        run = script.launch("--other_encoder", "w2")
+        assert "its frozen weights (text_encoders.0.weight)" in " ".join(run.stdout.split())
+        assert (run.returncode != 0, script.notes("steps", "w2")) == (True, [])
+
     def test_several_processes_in_one_worker(self, script):
         torchrun = ["-m", "torch.distributed.run", "--standalone", "--nproc-per-node", "2", SCRIPT]
         run = script.launch(program=torchrun)

@@ -37,6 +37,7 @@ def parse_args():
     parser.add_argument("--slow", default="", help="the worker that is three times slower")
     parser.add_argument("--kill", nargs="*", default=[], help="the workers that die at step 85")
     parser.add_argument("--overflow", help="the worker whose loss stays NaN in float16")
+    parser.add_argument("--other_encoder", help="the worker whose frozen model differs")
     parser.add_argument("--deviation", default="")
     return parser.parse_args()
 
@@ -117,6 +118,8 @@ def main(args):
     if args.num_train_epochs:
         args.max_train_steps = args.num_train_epochs * steps_per_epoch
 
+    torch.manual_seed(1 if args.other_encoder == WORKER else 0)
+    text_encoders = [torch.nn.Linear(8, 8).eval()]  # noqa: F841
     torch.manual_seed(0)
     model = torch.nn.Linear(4, 1)
     average = Average(model.parameters())

@@ -32,7 +32,7 @@ internal static partial class KnownVariables
         "DPWA_FIRST_ON_MACHINE", "DPWA_HISTORY", "DPWA_HOLD", "DPWA_ISLAND", "DPWA_KEPT_RUN", "DPWA_LOGS", "DPWA_LOG_FORMAT", "DPWA_PYTHON",
         "DPWA_REPORTS", "DPWA_RESTART_COUNT", "DPWA_RUN", "DPWA_RUN_CONTINUE_ANYWAY", "DPWA_RUN_ID", "DPWA_RUN_LR_FACTOR",
         "DPWA_RUN_MAX_UPLOAD", "DPWA_RUN_METHOD", "DPWA_SEEDED_PROCESS", "DPWA_SEEDED_RANK", "DPWA_STARTED_AT", "DPWA_STARTS_RUN",
-        "DPWA_STOP_EVENT", "DPWA_TRIAL", "DPWA_PULLED", ReservedGpus.Variable, WarnedVariable,
+        "DPWA_STOP_EVENT", "DPWA_TRIAL", "DPWA_PULLED", "DPWA_RUN_ACCEPT_OTHER_DATA", ReservedGpus.Variable, WarnedVariable,
     ];
 
     /// <summary>The variables of the build and of the test scripts.</summary>

@@ -7,19 +7,22 @@ namespace Dpwa.Configuration.Launchers;
 /// The launcher writes them into the configuration that it gives to its workers. A program may load another file by its
 /// name, however, and the command line must override that too. So the workers also get them in environment variables.
 /// </remarks>
-internal readonly record struct SettingOverrides(string? Method, double? MaxUpload, double? LrFactor = null, bool ContinuesAnyway = false)
+internal readonly record struct SettingOverrides(
+    string? Method, double? MaxUpload, double? LrFactor = null, bool ContinuesAnyway = false, bool AcceptsOtherData = false)
 {
     private const string MethodVariable = "DPWA_RUN_METHOD";
     private const string MaxUploadVariable = "DPWA_RUN_MAX_UPLOAD";
     private const string LrFactorVariable = "DPWA_RUN_LR_FACTOR";
     private const string ContinueAnywayVariable = "DPWA_RUN_CONTINUE_ANYWAY";
+    private const string AcceptOtherDataVariable = "DPWA_RUN_ACCEPT_OTHER_DATA";
 
     /// <summary>Returns the options of the launcher that has started this process, if any.</summary>
     public static SettingOverrides Read(LaunchEnvironment here) => new(
         here.Text(MethodVariable),
         ReadNumber(here, MaxUploadVariable),
         ReadNumber(here, LrFactorVariable),
-        ContinuesAnyway: here.Text(ContinueAnywayVariable) is "1");
+        ContinuesAnyway: here.Text(ContinueAnywayVariable) is "1",
+        AcceptsOtherData: here.Text(AcceptOtherDataVariable) is "1");
 
     /// <summary>Adds the options to the environment of a worker.</summary>
     public void AddTo(IDictionary<string, string?> environment)
@@ -32,6 +35,8 @@ internal readonly record struct SettingOverrides(string? Method, double? MaxUplo
             environment[LrFactorVariable] = lrFactor.ToString(CultureInfo.InvariantCulture);
         if (ContinuesAnyway)
             environment[ContinueAnywayVariable] = "1";
+        if (AcceptsOtherData)
+            environment[AcceptOtherDataVariable] = "1";
     }
 
     public DpwaOptions ApplyTo(DpwaOptions options)
@@ -44,6 +49,8 @@ internal readonly record struct SettingOverrides(string? Method, double? MaxUplo
             options = options with { LearningRateFactor = LrFactor };
         if (ContinuesAnyway)
             options = options with { Policies = options.Policies with { ExperimentCheck = false } };
+        if (AcceptsOtherData)
+            options = options with { Policies = options.Policies with { DataCheck = false } };
         return options;
     }
 

@@ -209,9 +209,6 @@ internal sealed class JoinedRun : IAsyncDisposable
     /// <inheritdoc cref="LeaseKeeper.ReportEndAsync"/>
     public Task ReportEndAsync(RankAction end, Action<string> say, CancellationToken ct) => _leaseKeeper.ReportEndAsync(end, say, ct);
 
-    /// <inheritdoc cref="LeaseKeeper.ReportUserStopAsync"/>
-    public Task ReportUserStopAsync() => _leaseKeeper.ReportUserStopAsync();
-
     public async ValueTask DisposeAsync()
     {
         _leaseKeeper.Dispose();

@@ -87,9 +87,6 @@ internal sealed class LeaseKeeper : IDisposable
         }
     }
 
-    /// <summary>Tells the relays that the user has stopped this machine. It tries only once, because the user is waiting.</summary>
-    public Task ReportUserStopAsync() => _contacts.AskAsync(_relays.Keys, new(RankAction.Interrupt, _leases[0].Rank));
-
     // The token source owns nothing, and the renewals may still read it.
     public void Dispose() => _disposed.Cancel();
 

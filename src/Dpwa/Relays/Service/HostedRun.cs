@@ -123,12 +123,7 @@ internal sealed class HostedRun : IEndpointOwner
         // The last request of a machine is a probe that only tells the roster.
         if (request is null or { HasExited: true, Action: RankAction.Probe })
             return Purpose.Other;
-        return request.Value.Action switch
-        {
-            RankAction.Probe or RankAction.Acquire => Purpose.Join,
-            RankAction.Interrupt => Purpose.UseModel,
-            _ => Purpose.Other,
-        };
+        return request.Value.Action is RankAction.Probe or RankAction.Acquire ? Purpose.Join : Purpose.Other;
     }
 
     private static Exception Refuse(Link link, CloseReason reason, string why) => CloseFrames.Send(link.Duplex, reason, why);

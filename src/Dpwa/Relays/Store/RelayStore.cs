@@ -111,13 +111,6 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
         if (!File.Exists(file.Newest) && (file.WasNewestDamaged || relay.Admission.End is not null))
             store._earlier = store.Held;
 
-        if (store._copy is { Manifest.WasStoppedByUser: true })
-        {
-            store._reports.MarkSaved(checkpoint: null, wasStoppedByUser: true);
-            store.NoteUserStop();
-        }
-
-        relay.Admission.Interrupted += store.NoteUserStop;
         relay.RelayStore = store;
         relay.Endpoint.RunInBackground(store.RunAsync);
     }
@@ -134,9 +127,6 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
             return isSaved;
         }
     }
-
-    /// <summary>Sets <see cref="Manifest.WasStoppedByUser"/>, until a worker trains again.</summary>
-    public void NoteUserStop() => _reports.NoteUserStop((broker.Furthest?.Offer ?? Held).ContainedSteps);
 
     public void Hear(Link stream, ReadOnlySpan<byte> broadcast)
     {
@@ -209,7 +199,6 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
             _wasFollowing = false;
         }
 
-        _reports.NoteProgress(furthest.Offer, Saved);
         if (NeedsDownload(furthest.Offer))
             return SaveAndReplaceAsync(furthest);
         if (NeedsSave())
@@ -285,7 +274,7 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
 
         // The copy may come from a worker that was rejected after its first steps. It must then be replaced, not updated.
         var differences = new ExperimentDifferences(_copy.Manifest.Run.Fingerprints, latest.Run.Fingerprints);
-        if (differences.AreIncompatible(hasToken: true, latest.Offer.Run))
+        if (differences.AreIncompatible(latest.Offer.Run, acceptsOtherData: false))
             _follower.Stop();
         else
             _copy.Manifest = _copy.Manifest with { Run = latest.Run };
@@ -396,7 +385,7 @@ internal sealed class RelayStore(RpcEndpoint endpoint, CircuitBroker broker, Kep
             string description = _copy!.Description;
             _copy.Manifest = _reports.AddTo(_copy.Manifest);
             file.Save(_copy);
-            _reports.MarkSaved(reported, _copy.Manifest.WasStoppedByUser);
+            _reports.MarkSaved(reported);
             Saved = held;
             HasFailedToSave = false;
             Log.SavedModel(description);

@@ -174,10 +174,6 @@ public sealed class SlowUploadTests
         fleet.LoseAll();
         fleet.Cluster.Run(TimeSpan.FromMinutes(1));
 
-        ((Dpwa.Relays.Store.RelayStore)fleet.Relay.RelayStore!).NoteUserStop();
-        fleet.Cluster.Run(RelayedFleet.Interval);
-
-        Assert.True(fleet.File.TryDescribe()!.Manifest.WasStoppedByUser);
         Assert.InRange((fleet.File.TryDescribe()!.WeightsTime!.Value - lostAt).TotalSeconds, -2, 2);
     }
 

@@ -184,7 +184,7 @@ internal static class GoldenFrames
 
     private static GoldenFrame OfExperiment(string name, MessageType type, WireMessage sender, float factor)
     {
-        var experiment = new Experiment([Fingerprint.OfSetting("lr_factor", factor)], isEnforced: true);
+        var experiment = new Experiment([Fingerprint.OfSetting("lr_factor", factor)], isEnforced: true, acceptsOtherData: false);
         byte[] fields = Fields(Number(1, 1), Nested(2, Number(1, 2), Text(2, "lr_factor"), Nested(3, Bytes(factor))));
         return new GoldenFrame(name, sender with { Experiment = experiment.Hash }, new RawMessage(type, experiment.Encoded), fields);
     }

@@ -121,8 +121,8 @@ public class LaterVersionTests
         MessageType.Greeting => Greeting.Read(call),
         MessageType.Profile => MergeProfile.Read(call),
         MessageType.BlocksRequest => BlocksRequest.Read(call, blocks: 1),
-        MessageType.ExperimentRequest or MessageType.Experiment =>
-            new RawMessage(call.Message.Type, new Experiment(Experiment.Read(call).Fingerprints, Experiment.Read(call).IsEnforced).Encoded),
+        MessageType.ExperimentRequest or MessageType.Experiment when Experiment.Read(call) is var read =>
+            new RawMessage(call.Message.Type, new Experiment(read.Fingerprints, read.IsEnforced, read.AcceptsOtherData).Encoded),
         MessageType.Heartbeat or MessageType.HeartbeatReply or MessageType.Goodbye or MessageType.MainStateRequest =>
             new RawMessage(call.Message.Type, MembershipFormat.Encode(MembershipFormat.TryDecode(call.Message.Fields.Rest)!)),
         var type => throw new NotSupportedException($"Add the reader of {type} to this list."),

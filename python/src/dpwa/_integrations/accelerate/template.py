@@ -55,6 +55,9 @@ CACHES_BY_POSITION = (
 # The scripts that have this variable index all their caches by sample, which is right in a worker.
 CACHE_BY_SAMPLE = "instance_latents_cache"
 
+# kohya keeps its text encoders in a list.
+MAX_LISTED_MODELS = 4
+
 EDITS = """\
 To make it a worker, add these lines, as docs/guides/frameworks.md#accelerate explains:
 
@@ -180,6 +183,25 @@ def read_script(
         first_epoch=_first_epoch(values, first_step, steps_per_epoch, has_loaded_state),
         output_dir=output_dir if isinstance(output_dir, str) else None,
     )
+
+
+def find_frozen_models(
+    values: dict[str, Any], averages: list[object]
+) -> dict[str, torch.nn.Module]:
+    """Returns the models among a script's variables that it does not train, such as its VAE."""
+    named = {}
+    for name, value in values.items():
+        if type(value) in (list, tuple) and len(value) <= MAX_LISTED_MODELS:
+            named.update({f"{name}.{index}": part for index, part in enumerate(value)})
+        else:
+            named[name] = value
+    return {
+        name: model
+        for name, model in named.items()
+        if isinstance(model, torch.nn.Module)
+        and not (model.training and any(one.requires_grad for one in model.parameters()))
+        and not any(model is average for average in averages)
+    }
 
 
 def _setting(values: dict[str, Any], name: str) -> object:

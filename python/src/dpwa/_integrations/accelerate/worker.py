@@ -18,7 +18,7 @@ from ...loop import Loader, join
 from .. import standby
 from .averages import Averages
 from .counter import StepCounter
-from .template import OtherScriptError, Script
+from .template import OtherScriptError, Script, find_frozen_models
 from .variables import Variables
 
 if TYPE_CHECKING:
@@ -65,6 +65,7 @@ class ScriptWorker:
         self._training = self._loader.training
         self._core = self._training.core
         self._core.is_unchanged_program = True
+        self._core.frozen_models = find_frozen_models(variables.read(), self._averages.followed)
         self._core.engine.step_state.has_tracker = any(
             str(tracker) != "tensorboard" for tracker in accelerator.log_with
         )

@@ -1,0 +1,101 @@
+using Dpwa.Membership;
+
+namespace Dpwa.Tests.Membership;
+
+/// <summary>Tests which differences make other data. Each holds for many datasets, because sketches can differ by chance.</summary>
+public sealed class DataFieldTests
+{
+    private const int Datasets = 50;
+    private const float Ignored = -100;
+
+    /// <summary>For each change, the sample with a number in the first worker, or in the second one.</summary>
+    private static readonly Dictionary<string, Func<Random, int, bool, float[]>> Tokens = new()
+    {
+        ["a date amid the text"] = (random, _, other) => [.. Text(random, 5), .. Date(other), .. Text(random, 8)],
+        ["a longer date"] = (random, _, other) => [1, 2, .. Date(other), .. Repeat(7, other ? 2 : 0), 3, 4, .. Text(random, 3)],
+        ["a longer date before the cut"] = (random, _, other) => [.. Repeat(7, other ? 3 : 1).Concat(Text(random, 40)).Take(40)],
+        ["a time in each sample"] = (random, number, other) => [.. Text(random, 20), number + (other ? 50 : 0), .. Text(random, 20)],
+        ["a longer masked prompt"] = (random, _, other) => [.. Repeat(Ignored, random.Next(10, 30) + (other ? 1 : 0)), .. Text(random, 1)],
+        ["less padding"] = (random, _, other) => [.. Repeat(1, random.Next(10, 16) + (other ? 1 : 0)).Concat(Repeat(0, 16)).Take(16)],
+        ["other: classes"] = (_, number, other) => [(number + (other ? 1 : 0)) % 8],
+        ["other: two of 32 classes"] = (_, number, other) => [other && number < 2 ? 1 - number : number],
+        ["other: one-hot classes"] = (_, number, other) => [.. OneHot((number + (other ? 1 : 0)) % 8, 8)],
+        ["other: answers"] = (_, number, other) => [.. Repeat(Ignored, 20 + number), 5, 6, 10 + (number + (other ? 1 : 0)) % 4, 2],
+        ["other: tags"] = (random, _, other) =>
+            [.. Text(random, 20).Select(token => token % 4 > 0 ? 0 : (token % 7 + (other ? 1 : 0)) % 7)],
+        ["other: texts"] = (random, _, other) => [.. Text(random, 100).Skip(other ? 50 : 0).Take(50)],
+        ["other: questions after a long prompt"] = (random, _, other) =>
+            [.. Text(new Random(0), 500).Concat(Text(random, 10).Skip(other ? 5 : 0).Take(5)).Select(token => token % 100)],
+    };
+
+    private static readonly Dictionary<string, Func<Random, int, bool, float[]>> Numbers = new()
+    {
+        ["half precision"] = (random, _, other) => [.. Image(random).Select(pixel => other ? (float)(Half)pixel : pixel)],
+        ["noise"] = (random, number, other) => [.. Image(random).Zip(Image(new Random(number)), (x, noise) => other ? x + noise / 10 : x)],
+        ["other: images"] = (random, _, other) => Image(new Random(random.Next() + (other ? 7919 : 0))),
+        ["other: scale"] = (random, _, other) => [.. Image(random).Select(pixel => other ? 255 * pixel : pixel)],
+        ["other: classes as floats"] = (_, number, other) => [other && number < 2 ? 1 - number : number],
+    };
+
+    public static TheoryData<string> ChangesOfTokens => [.. Tokens.Keys];
+
+    public static TheoryData<string> ChangesOfNumbers => [.. Numbers.Keys];
+
+    [Theory]
+    [MemberData(nameof(ChangesOfTokens))]
+    public void Only_other_samples_or_labels_make_other_tokens(string change) => AssertVerdict(change, Tokens[change], isNumeric: false);
+
+    [Theory]
+    [MemberData(nameof(ChangesOfNumbers))]
+    public void Only_other_samples_make_other_numbers(string change) => AssertVerdict(change, Numbers[change], isNumeric: true);
+
+    [Theory]
+    [InlineData("length")]
+    [InlineData("prompt_len")]
+    [InlineData("position_ids")]
+    public void A_field_that_a_longer_date_shifts_is_not_compared(string name) =>
+        Assert.Null(new DataField(name, IsNumeric: false, [[10], [12]]).ToFingerprint());
+
+    [Fact]
+    public void A_field_that_is_equal_in_all_samples_is_not_compared() =>
+        Assert.Null(new DataField("day", IsNumeric: false, [[9], [9]]).ToFingerprint());
+
+    [Theory]
+    [InlineData(0.3f, 0.2, false)]
+    [InlineData(0f, 0.2, true)]
+    [InlineData(0.3f, 1, true)]
+    public void Quantized_weights_may_differ_by_their_error(float error, double noise, bool differs)
+    {
+        float[] weights = [.. Enumerable.Range(0, Fingerprint.MaxCount).Select(index => MathF.Sin(index))];
+        float[] rounded = [.. weights.Select((weight, index) => weight + (float)(noise * Math.Cos(index * index)))];
+        var quantized = new Fingerprint(FingerprintKind.FrozenWeights, "base", rounded) { QuantizationError = error };
+
+        Fingerprint received = Fingerprint.From([quantized.ToSchema()]).Single();
+
+        Assert.Equal(differs, new Fingerprint(FingerprintKind.FrozenWeights, "base", weights).DifferenceFrom(received) is not null);
+    }
+
+    private static void AssertVerdict(string change, Func<Random, int, bool, float[]> sampleOf, bool isNumeric)
+    {
+        int refusals = Enumerable.Range(0, Datasets).Count(seed =>
+            !new ExperimentDifferences(Read(seed, isOther: false), Read(seed, isOther: true)).IsEmpty);
+        Assert.Equal(change.StartsWith("other:", StringComparison.Ordinal) ? Datasets : 0, refusals);
+
+        Fingerprint[] Read(int seed, bool isOther)
+        {
+            var random = new Random(seed);
+            var field = new DataField("x", isNumeric, [.. Enumerable.Range(0, 32).Select(number => sampleOf(random, number, isOther))]);
+            return field.ToFingerprint() is { } fingerprint ? Fingerprint.From([fingerprint.ToSchema()]) : [];
+        }
+    }
+
+    private static float[] Text(Random random, int length) => [.. Enumerable.Range(0, length).Select(_ => random.Next(100, 30_000))];
+
+    private static float[] Image(Random random) => [.. Enumerable.Range(0, 256).Select(_ => random.NextSingle())];
+
+    private static float[] Date(bool isNextDay) => isNextDay ? [2027, 1, 1] : [2026, 12, 31];
+
+    private static IEnumerable<float> Repeat(float token, int count) => Enumerable.Repeat(token, count);
+
+    private static IEnumerable<float> OneHot(int index, int length) => Enumerable.Range(0, length).Select(one => one == index ? 1f : 0);
+}
