@@ -32,7 +32,7 @@
 - { name: Slurm and MPI, href: guides/slurm.md }
 - { name: Kubernetes and Compose, href: guides/kubernetes.md }
 - { name: Windows, href: guides/windows.md }
-- { name: Encryption, href: guides/encryption.md }
+- { name: Keys and encryption, href: guides/encryption.md }
 - { name: Monitoring, href: guides/monitoring.md }
 
 - name: Concepts

@@ -3,10 +3,14 @@
 #   docker compose up
 x-worker: &worker
   image: my-training:1
-  volumes: [./dpwa.yaml:/app/dpwa.yaml:ro, ./models:/models]
+  # The workers share a home, in which the first one creates their key.
+  volumes: [./dpwa.yaml:/app/dpwa.yaml:ro, ./models:/models, home:/root]
 
 services:
   w1: *worker
   w2: *worker
   w3: *worker
   w4: *worker
+
+volumes:
+  home: {}

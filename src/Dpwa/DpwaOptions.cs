@@ -192,17 +192,21 @@ public sealed record DpwaOptions
     /// </remarks>
     public int MaxConnections { get; init; } = 256;
 
-    /// <summary>
-    /// The certificate files for mutual TLS (<c>tls</c>), or null. Traffic is not encrypted unless you set this or
-    /// <see cref="ClusterKey"/>.
-    /// </summary>
+    /// <summary>The certificate files for mutual TLS (<c>tls</c>), or null.</summary>
     public TlsOptions? Tls { get; init; }
 
     /// <summary>
     /// The source of a shared secret from which each worker derives its certificate for mutual TLS (<c>cluster_key</c>), or
-    /// null. It cannot be combined with <see cref="Tls"/>.
+    /// null. It cannot be combined with <see cref="Tls"/>. Without both, workers use the user's own key: the variable
+    /// <c>DPWA_CLUSTER_KEY</c>, or else the file <c>~/.dpwa.key</c>, which is created at first use.
     /// </summary>
     public ClusterKeySource? ClusterKey { get; init; }
+
+    /// <summary>
+    /// true to use no key and no encryption (<c>trusted_network</c>), so that anyone who can connect to a worker can read and modify the
+    /// model. The default is false. A token, <see cref="ClusterKey"/> and <see cref="Tls"/> take precedence.
+    /// </summary>
+    public bool TrustedNetwork { get; init; }
 
     /// <summary>
     /// The seed for the worker's random choices, such as peer selection (<c>seed</c>). The default is null, which uses a

@@ -213,7 +213,7 @@ internal enum IdentityFault : byte
     /// <summary>The peer sent no certificate.</summary>
     NoCertificate = 1,
 
-    /// <summary>The certificate was not signed by the cluster's authority.</summary>
+    /// <summary>The peer has another key, or its certificate was not signed by the cluster's authority.</summary>
     OtherAuthority = 2,
 
     /// <summary>The certificate, or that of its authority, has expired.</summary>
@@ -231,9 +231,9 @@ internal enum IdentityFault : byte
     /// <summary>The sender's name in a message differs from the name in the certificate.</summary>
     OtherSender = 7,
 
-    /// <summary>The peer does not encrypt, but the worker that rejects it does.</summary>
+    /// <summary>The peer has no key, but the worker that rejects it has one.</summary>
     NotEncrypted = 8,
 
-    /// <summary>The peer encrypts, but the worker that rejects it does not.</summary>
+    /// <summary>The peer has a key, but the worker that rejects it has none.</summary>
     Encrypted = 9,
 }

@@ -9,10 +9,7 @@ namespace Dpwa;
 /// </param>
 public sealed record WorkerAddress(string Name, string Host, int Port)
 {
-    /// <summary>
-    /// The name that <c>dpwa check</c> and other tools use when they query workers. With <c>tls</c> or
-    /// <c>cluster_key</c>, no worker may have this name.
-    /// </summary>
+    /// <summary>The name that <c>dpwa check</c> and other tools use when they query workers. No worker may have it.</summary>
     internal const string Operator = "operator";
 
     /// <summary>

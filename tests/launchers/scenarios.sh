@@ -59,7 +59,6 @@ image() {
 }
 
 folder slurm
-(umask 077; openssl rand -hex 32 > cluster.key)
 "$slurm" start
 
 {

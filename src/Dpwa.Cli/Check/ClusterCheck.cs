@@ -149,8 +149,7 @@ internal sealed class ClusterCheck(
                 + "or set the same 'cluster' value on all workers that belong together.",
             (_, FailureKind.WrongWorker) => "The workers' configurations disagree on names or addresses. Use the same file for all "
                 + $"workers, and check which worker was started at {address}.",
-            (_, FailureKind.NotAuthenticated) => $"This machine and the worker at {address} need matching certificates "
-                + "or the same cluster key. See docs/guides/encryption.md.",
+            (_, FailureKind.NotAuthenticated) => "See docs/guides/encryption.md.",
             (_, FailureKind.Closed) => $"Either another program is listening at {address}, or the worker has reached its connection limit.",
             _ => $"Another program or a different version of Dpwa is listening at {address}. Stop it, give this worker another port, "
                 + "or install the same version on all machines.",

@@ -60,11 +60,12 @@ internal sealed class CheckCommand : DpwaCommand
         if (options is { Workers: [], Discovery: null })
         {
             if (options.ClusterKey is { } key) ClusterKey.Load(options, key);
+            else if (options is { Tls: null, TrustedNetwork: false }) UserKey.Load();
             return ([], null);
         }
 
         var me = Operator.Of(options, timeout);
-        var check = new ClusterCheck(new SystemHostLookup(timeout), new WorkerProbe(me).ProbeAsync, new PortCheck(me.Host, options));
+        var check = new ClusterCheck(new SystemHostLookup(timeout), new WorkerProbe(me).ProbeAsync, new PortCheck(options));
         if (options.Discovery?.Gossip is not null)
         {
             // Get the status first, because a worker that answers through a peer is as good as one that can be reached.

@@ -78,15 +78,11 @@ internal sealed class InitCommand : DpwaCommand
             # Validate it with 'dpwa check', and start the workers with 'dpwa run PROGRAM'.
 
             # The workers, in rank order, and the addresses at which their peers reach them.
-            # For several machines, set each worker's host, copy this file to every machine, and start
-            # 'dpwa run' on each one. It launches the workers whose host is that machine.
+            # For several machines, set each worker's host, copy this file and your key ~/.dpwa.key to every machine,
+            # and start 'dpwa run' on each one. It launches the workers whose host is that machine.
             # If a machine is behind NAT or in a container, add 'listen: 0.0.0.0' to its workers.
             workers:
             {{string.Concat(workers)}}
-            # Without encryption, anyone who can reach a worker's port can read the model and join the run.
-            # On a shared network, create a key with '(umask 077; openssl rand -hex 32 > cluster.key)' and uncomment:
-            # cluster_key: {file: cluster.key}
-
             # The gossip method. With auto, workers on several machines send only their largest changes (sparse). On one machine, they
             # average whole models (ad-psgd) if these are below 50 MB.
             # See docs/concepts/methods.md for the alternatives.

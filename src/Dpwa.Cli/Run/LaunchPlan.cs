@@ -124,13 +124,12 @@ internal sealed record LaunchPlan(string Config, IReadOnlyList<WorkerSpec> Worke
     {
         if (!request.ArePortsChecked)
         {
-            var ports = new PortCheck(new SocketHost(options, identity: null), options);
-            IReadOnlyList<string> problems = ports.FindProblems(workers);
+            IReadOnlyList<string> problems = new PortCheck(options).FindProblems(workers);
             if (problems.Count > 0) throw new LaunchException(string.Join(Environment.NewLine, problems));
         }
 
         // Loading throws if a key or a certificate is invalid. The result is not needed here.
-        foreach (WorkerAddress worker in workers) WorkerIdentity.Load(options, worker.Name)?.Certificate.TargetCertificate.Dispose();
+        foreach (WorkerAddress worker in workers) WorkerIdentity.Load(options, worker.Name)?.Discard();
     }
 
     /// <summary>

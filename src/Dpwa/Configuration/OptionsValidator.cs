@@ -53,9 +53,8 @@ internal static class OptionsValidator
             yield return ("cluster_key", "cluster_key needs exactly one of file and environment");
         if (o is { Tls: not null, ClusterKey: not null })
             yield return ("cluster_key", "tls and cluster_key cannot be combined; remove one of them");
-        if (o is not { Tls: null, ClusterKey: null } && o.Workers.Any(worker => worker.Name == WorkerAddress.Operator))
-            yield return ("workers",
-                $"with tls or cluster_key, no worker may be named '{WorkerAddress.Operator}': 'dpwa check' uses that name");
+        if (o.Workers.Any(worker => worker.Name == WorkerAddress.Operator))
+            yield return ("workers", $"no worker may be named '{WorkerAddress.Operator}', because 'dpwa check' uses that name; rename it");
     }
 
     public static WorkerAddress FindWorker(DpwaOptions options, string name)

@@ -89,8 +89,8 @@ internal static class Settings
                 new TextSetting<ClusterKeySource>(
                     "environment", o => o.Environment, (o, v) => o with { Environment = v }, TextRules.NotEmpty)),
             new(), o => o.ClusterKey, (o, v) => o with { ClusterKey = v },
-            "Encrypts all connections, using one secret key that all workers share.")
-        { IsSecret = true, Default = "none", More = "../guides/encryption.md" },
+            "A secret key that all workers share, instead of your own. All connections are then encrypted, also within a machine.")
+        { IsSecret = true, Default = "`~/.dpwa.key`", More = "../guides/encryption.md" },
         new MapSetting<DpwaOptions, TlsOptions>(
             "tls", "a folder of certificates, or {authority: PATH, certificate: PATH, key: PATH}",
             new(
@@ -104,6 +104,9 @@ internal static class Settings
             More = "../guides/encryption.md",
             Short = (o, folder) => folder.Length == 0 ? null : o with { Tls = TlsOptions.Folder(folder) },
         },
+        new SwitchSetting<DpwaOptions>("trusted_network", o => o.TrustedNetwork, (o, v) => o with { TrustedNetwork = v },
+            "With `on`, workers use no key, so anyone who can connect to one can read and modify the model.")
+        { More = "../guides/encryption.md#turn-it-off" },
         new TextSetting<DpwaOptions>(
             "cluster", o => o.Cluster, (o, v) => o with { Cluster = v }, text => text.Length == 0 ? null : TextRules.Name(text),
             "A name for this group of workers. Connections from workers with a different name are rejected.")
@@ -142,21 +145,8 @@ internal static class Settings
     /// <summary>Returns the options as a file that contains every key.</summary>
     public static string Write(DpwaOptions options) => string.Concat(Table.Write(options).Select(line => line + "\n"));
 
-    private static TextSetting<PolicyOptions> Switch(
-        string key, Func<PolicyOptions, bool> get, Func<PolicyOptions, bool, PolicyOptions> set) =>
-        new(
-            key,
-            options => get(options) ? "on" : "off",
-            (options, text) => set(options, IsOn(text) is true),
-            text => IsOn(text) is null ? $"must be on or off, but is {Words.Quote(text)}" : null);
-
-    // The words of YAML 1.1, and the numbers that environment variables use.
-    private static bool? IsOn(string text) => text.ToLowerInvariant() switch
-    {
-        "on" or "true" or "yes" or "1" => true,
-        "off" or "false" or "no" or "0" => false,
-        _ => null,
-    };
+    private static SwitchSetting<PolicyOptions> Switch(
+        string key, Func<PolicyOptions, bool> get, Func<PolicyOptions, bool, PolicyOptions> set) => new(key, get, set);
 
     private static TextSetting<TlsOptions> TlsFile(string key, Func<TlsOptions, string?> get, Func<TlsOptions, string, TlsOptions> set) =>
         new(key, tls => get(tls) ?? "", set, TextRules.NotEmpty) { IsRequired = true };

@@ -11,7 +11,7 @@ namespace Dpwa.Hosting;
 /// <summary>The reasons for which a worker may not train in a run. They are checked after a join, and before each step.</summary>
 internal sealed class JoinRefusals(
     WorkerContext context, Heartbeats heartbeats, ReplicaLedgers ledgers, SessionSequence sessions, Handover handover,
-    RejectionWatch rejections)
+    RejectionWatch rejections, KeyCheck keys)
 {
     private bool _hasCheckedContinuation;
 
@@ -36,7 +36,7 @@ internal sealed class JoinRefusals(
     /// <exception cref="DpwaJoinException">The worker has lost its rank, or an operator has stopped it.</exception>
     public void ThrowIfRefused(in BootstrapResult joined = default)
     {
-        if (joined.Refusal is { } refusal)
+        if ((joined.Refusal ?? keys.Refusal) is { } refusal)
             throw Refused(refusal);
         if (rejections.Find() is var (peer, reason))
             throw Refused((reason.Kind == FailureKind.OtherModel ? Explain(peer, reason) : reason).Sentence);

@@ -44,8 +44,11 @@ internal sealed class TrainerWiring(WorkerParts worker)
     private PeerProbe CreateProbe()
     {
         var contact = new FirstContact(_parts.Context, _parts.Heartbeats, worker.Relays, worker.ExpectsContact, worker.NoteContact);
-        return new PeerProbe(_parts.Context, _parts.Transport, _parts.Heartbeats, worker.Addresses, contact);
+        return new PeerProbe(_parts.Context, _parts.Transport, _parts.Heartbeats, worker.Addresses, contact) { CheckKeys = CheckKeysAsync };
     }
+
+    private ValueTask<string?> CheckKeysAsync(ProbedPeer[] peers) =>
+        worker.Keys.JudgeAsync(peers.Select(peer => (_parts.Context.Peers.Find(peer.Id), peer.Pong.Failure)));
 
     private LateJoin CreateJoin(MethodJoin? method, string? saver)
     {

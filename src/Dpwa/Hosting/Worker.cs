@@ -316,6 +316,7 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         LeaveEndedRun();
         _refusals.ThrowIfRefused(Steps.Pulled is null ? default : PulledJoin.NoStep);
         _parts.Rejections.Enter();
+        _parts.Keys.BeginStep();
         _waitingSince = null;
         _runtime.CountSend();
         Steps.BeginStep(loss);
@@ -416,7 +417,6 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
         ArgumentNullException.ThrowIfNull(name);
         ArgumentNullException.ThrowIfNull(options);
         var worker = new Worker(name, options, new SocketHost(options, name), shard: shard);
-        WorkerListener.WarnIfOpen(options, worker.View.EndPoint, worker._runtime.Log);
 
         // The workers that a launcher starts on one machine inherit the same variables.
         if (localRank == 0)

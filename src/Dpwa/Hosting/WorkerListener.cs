@@ -34,7 +34,7 @@ internal static class WorkerListener
         {
             try
             {
-                return ListenOrExplain(() => network.Listen(self, accepted), network, self, options);
+                return ListenOrExplain(() => network.Listen(self, accepted), self, options);
             }
             catch (DpwaBindException e) when (IsTransient(self, e) && time.GetElapsedTime(start) < OwnNameTimeout)
             {
@@ -48,30 +48,19 @@ internal static class WorkerListener
 
     /// <summary>Tests whether a worker can listen on its address. Dispose the result to free the address.</summary>
     /// <exception cref="DpwaBindException">The worker cannot listen now.</exception>
-    public static IDisposable Try(IHost host, WorkerAddress self, DpwaOptions options) =>
-        ListenOrExplain(() => SocketListener.Listen(OnOwnPort(self), OpenSockets.Close), host, OnOwnPort(self), options);
-
-    /// <summary>
-    /// Warns if other machines can connect without encryption: in the log, or on the standard error stream if there is
-    /// none.
-    /// </summary>
-    public static void WarnIfOpen(DpwaOptions options, EndPoint listening, WorkerLog log)
-    {
-        bool isOpen = listening is IPEndPoint { Address: var address } && !IPAddress.IsLoopback(address);
-        if (isOpen && options is { Tls: null, ClusterKey: null })
-            log.OpenToAll(listening.ToString()!);
-    }
+    public static IDisposable Try(WorkerAddress self, DpwaOptions options) =>
+        ListenOrExplain(() => SocketListener.Listen(OnOwnPort(self), OpenSockets.Close), OnOwnPort(self), options);
 
     private static WorkerAddress OnOwnPort(WorkerAddress self) => self with { Port = self.ListenPort ?? self.Port };
 
     /// <summary>Listens. If another worker uses the port, the message says which.</summary>
-    private static T ListenOrExplain<T>(Func<T> listen, IHost host, WorkerAddress self, DpwaOptions options)
+    private static T ListenOrExplain<T>(Func<T> listen, WorkerAddress self, DpwaOptions options)
     {
         try
         {
             return listen();
         }
-        catch (DpwaBindException e) when (ErrorOf(e) == SocketError.AddressAlreadyInUse && FindHolder(host, self, options) is { } holder)
+        catch (DpwaBindException e) when (ErrorOf(e) == SocketError.AddressAlreadyInUse && FindHolder(self, options) is { } holder)
         {
             throw new DpwaBindException($"{e.Message}. The port is used by {holder}", e.InnerException);
         }
@@ -90,11 +79,12 @@ internal static class WorkerListener
     private static SocketError? ErrorOf(DpwaBindException problem) => (problem.InnerException as SocketException)?.SocketErrorCode;
 
     /// <summary>Asks the program on the worker's port for its name. Returns null if it is not a worker.</summary>
-    private static string? FindHolder(IHost host, WorkerAddress self, DpwaOptions options)
+    private static string? FindHolder(WorkerAddress self, DpwaOptions options)
     {
         using var timeout = new CancellationTokenSource(options.Timeout, DedicatedTimers.For(options.TimeProvider));
         try
         {
+            var host = new SocketHost(options, self.Name);
             using var query = new WorkerQuery(host, identity: self.Name, self with { Host = self.Listen ?? self.Host }, options);
 
             // The answer comes on the thread pool, which the program may keep busy.
@@ -111,7 +101,7 @@ internal static class WorkerListener
                 _ => null,
             };
         }
-        catch (OperationCanceledException)
+        catch (Exception e) when (e is OperationCanceledException or DpwaConfigurationException)
         {
             return null;
         }

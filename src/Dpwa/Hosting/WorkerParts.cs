@@ -40,6 +40,7 @@ internal sealed class WorkerParts
             LatestTraining = start.Memory?.LatestBeforeRestart ?? 0,
         };
         Rejections = new(endpoint, transport: endpoint, Heartbeats, Ledgers);
+        Keys = new(endpoint, Heartbeats);
         Loop = new(endpoint, Heartbeats, Ledgers, start.Shard) { Processors = start.Processors };
         if (endpoint.Options.HasToken)
         {
@@ -86,6 +87,8 @@ internal sealed class WorkerParts
     public EndWatch Watch => Sessions.Current.Watch;
 
     public RejectionWatch Rejections { get; }
+
+    public KeyCheck Keys { get; }
 
     public TrainingLoop Loop { get; }
 
@@ -134,7 +137,7 @@ internal sealed class WorkerParts
 
     /// <summary>The simulator's bare workers have no program, and so no use for these.</summary>
     public JoinRefusals CreateRefusals() =>
-        new(Endpoint, Heartbeats, Ledgers, Sessions, Handover, Rejections) { Start = Start, Relays = Relays, Explain = Explain };
+        new(Endpoint, Heartbeats, Ledgers, Sessions, Handover, Rejections, Keys) { Start = Start, Relays = Relays, Explain = Explain };
 
     /// <summary>Returns true if a relay is known to keep a model of this run; otherwise, false.</summary>
     public bool RelayHasModel() =>

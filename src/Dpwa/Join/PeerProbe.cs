@@ -46,6 +46,9 @@ internal sealed class PeerProbe(
     /// <summary>The pause before a worker repeats a request, or checks again for addresses.</summary>
     public static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
+    /// <summary>Returns the reason why this worker must not train if a peer has answered with another key; otherwise, null.</summary>
+    public required Func<ProbedPeer[], ValueTask<string?>> CheckKeys { get; init; }
+
     /// <summary>Finds out how far the peers have trained, and which run they or the relay have.</summary>
     /// <param name="timeout">The time to wait for the first addresses.</param>
     /// <param name="needsDescription">See <see cref="Handover.NeedsDescription"/>.</param>
@@ -72,6 +75,9 @@ internal sealed class PeerProbe(
                 .Where(id => context.Peers.Relay is not null || trainers.Contains(id));
             peers = await PingAllAsync(secondRound, known: peers).ConfigureAwait(false);
         }
+
+        if (await CheckKeys(peers).ConfigureAwait(false) is { } otherKey)
+            return new ProbeResult(Peers: []) { Refusal = otherKey };
 
         await heartbeats.Experiments.CompleteAsync().ConfigureAwait(false);
         ReleaseExtraConnections(peers, connected);

@@ -76,7 +76,9 @@ internal sealed class PeerContacts(
             return await CompareLayoutsAsync(peer, failure).ConfigureAwait(false);
 
         // Gossip also spreads the addresses of workers behind NAT, so a peer that has never accepted a connection need not be down.
-        if (context.Options.Discovery?.Gossip is not null && peer is { HasAccepted: false, IsUnreachable: true })
+        // Only in a run with a token may such an address lead to a stranger in another private network.
+        bool hasOtherKey = failure.Kind == FailureKind.NotAuthenticated && !context.Options.HasToken;
+        if (context.Options.Discovery?.Gossip is not null && !hasOtherKey && peer is { HasAccepted: false, IsUnreachable: true })
             return new(FailureKind.NoRoute, $"there is no connection to {context.NameOf(peer.Id)}: {failure.Text}");
         return failure;
     }

@@ -20,13 +20,6 @@ internal static partial class LogMessages
     [LoggerMessage(3, LogLevel.Warning, "Shared memory is not available ({Why}), so this worker uses TCP for peers on the same machine.")]
     public static partial void NotShared(this ILogger logger, string why);
 
-    [LoggerMessage(
-        4,
-        LogLevel.Warning,
-        "{EndPoint} is open to other machines without encryption, so anyone who can reach it can read and modify the model. Set "
-            + "'cluster_key' or 'tls' in the configuration, unless you trust everyone on the network.")]
-    public static partial void OpenToAll(this ILogger logger, string endPoint);
-
     [LoggerMessage(5, LogLevel.Warning, "This worker cannot listen yet and will retry for {Seconds} s: {Why}.")]
     public static partial void WaitingForOwnName(this ILogger logger, string why, double seconds);
 

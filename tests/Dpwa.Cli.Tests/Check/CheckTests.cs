@@ -38,7 +38,7 @@ public sealed class CheckTests : CommandTest
             ("wrong", At(other.ListenEndPoint), "mismatch", "configurations disagree on names or addresses."),
             ("theirs", At(theirs.ListenEndPoint), "mismatch", "A worker of another cluster is using"),
             ("web", At(web.EndPoint), "mismatch", "does not speak the Dpwa protocol"),
-            ("half", At(half.EndPoint), "mismatch", "in the middle of an exchange"),
+            ("half", At(half.EndPoint), "mismatch", "does not speak the Dpwa protocol"),
             ("closes", At(closes.EndPoint), "mismatch", "has reached its connection limit"),
             ("newer", At(newer.EndPoint), "mismatch", "protocol version 200"),
             ("broken", At(broken.EndPoint), "mismatch", "Another program or a different version of Dpwa is listening"),

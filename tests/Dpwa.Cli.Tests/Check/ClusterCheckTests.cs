@@ -88,8 +88,7 @@ public sealed class ClusterCheckTests
     /// <param name="workers">The workers.</param>
     private static Task<IReadOnlyList<WorkerReport>> CheckAsync(ProbeOutcome found, string models, params WorkerAddress[] workers)
     {
-        var host = new SocketHost(new DpwaOptions(), identity: null);
-        return new ClusterCheck(new Hosts(), Probe, new(host, new())).RunAsync(workers, TestContext.Current.CancellationToken);
+        return new ClusterCheck(new Hosts(), Probe, new(new())).RunAsync(workers, TestContext.Current.CancellationToken);
 
         Task<ProbeResult> Probe(WorkerAddress worker, IPEndPoint at, CancellationToken ct) => Task.FromResult(new ProbeResult(
             found,

@@ -34,7 +34,7 @@ public sealed class EncryptionGuideTests : CommandTest
     [Fact]
     public async Task Check_with_the_key_of_the_guide_reports_a_worker_without_encryption()
     {
-        var options = new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)], Timeout = TimeSpan.FromMinutes(1) };
+        var options = new DpwaOptions { Workers = [new("w1", "127.0.0.1", 0)], Timeout = TimeSpan.FromMinutes(1), TrustedNetwork = true };
         await using var worker = new DpwaConnection("w1", options);
         await EncryptionGuide.CreateKeysAsync(Folder.Location);
         Folder.Write(
@@ -44,8 +44,7 @@ public sealed class EncryptionGuideTests : CommandTest
 
         JsonElement report = JsonDocument.Parse(check.OutputText).RootElement.GetProperty("workers")[0];
         Assert.Equal((1, "mismatch"), (check.ExitCode, report.GetProperty("state").GetString()));
-        Assert.Contains(
-            "has neither 'tls' nor 'cluster_key', but the local configuration requires encryption", $"{report.GetProperty("advice")}");
+        Assert.Contains("has no key, but the local configuration requires one", $"{report.GetProperty("advice")}");
     }
 
     private void Configure(int first, int second, string tls) => Folder.Write(

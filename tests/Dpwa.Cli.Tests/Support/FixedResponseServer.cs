@@ -1,6 +1,5 @@
 using System.Net;
 using System.Net.Sockets;
-using Dpwa.Transport.Wire;
 
 namespace Dpwa.Cli.Tests.Support;
 
@@ -33,7 +32,7 @@ internal sealed class FixedResponseServer : IAsyncDisposable
             using TcpClient client = await _listener.AcceptTcpClientAsync();
             // Read the request first: closing a socket with unread data resets the connection, and the answer may be
             // lost.
-            _ = await client.GetStream().ReadAtLeastAsync(new byte[4096], Envelope.Size);
+            _ = await client.GetStream().ReadAtLeastAsync(new byte[4096], minimumBytes: 1);
             await client.GetStream().WriteAsync(answer);
         }
     }

@@ -112,8 +112,8 @@ public sealed class ErrorTests : IDisposable
                 (5, 16, "interpolation has the unknown value 'los'; did you mean 'loss'?"),
                 (6, 1, "unknown key 'colour'; expected: workers, discovery, method, lr_factor, fetch_probability, "
                     + "exchange_every, timeout_ms, exchange_deadline_ms, outage_timeout_ms, transport, max_upload, bootstrap, final_model, "
-                    + "policies, cluster_key, tls, cluster, run, seed, max_serves, max_connections, interpolation, constant, "
-                    + "divergence_threshold"),
+                    + "policies, cluster_key, tls, trusted_network, cluster, run, seed, max_serves, max_connections, interpolation, "
+                    + "constant, divergence_threshold"),
             ],
             Configs.ErrorsOf(yaml).Select(e => (e.Line, e.Column, e.Message)));
     }

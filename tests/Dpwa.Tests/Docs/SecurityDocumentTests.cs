@@ -37,9 +37,6 @@ public sealed partial class SecurityDocumentTests
             paragraph => Assert.StartsWith("This page describes Dpwa's threat model", paragraph, StringComparison.Ordinal),
             paragraph => Assert.StartsWith("**Report a vulnerability**", paragraph, StringComparison.Ordinal),
             paragraph => Assert.Equal(
-                "Enable [encryption](docs/guides/encryption.md) with `cluster_key` or `tls` unless you trust everyone on the network.",
-                paragraph),
-            paragraph => Assert.Equal(
                 "Every item on this page is covered by a test, which is named in a comment in the Markdown source.", paragraph));
     }
 

@@ -20,7 +20,7 @@ public class DisposeTests
         var self = new WorkerAddress("w1", "127.0.0.1", FreePorts.FindRange(IPAddress.Loopback, 1));
         for (int life = 0; life < 3; life++)
         {
-            var worker = new DpwaConnection("w1", Mesh.Options with { Workers = [self] });
+            var worker = new DpwaConnection("w1", Mesh.Options with { Workers = [self], TrustedNetwork = true });
             using var client = new TcpClient(self.Host, self.Port);
             client.Client.Send(Frames.Of(Frames.Request(MessageType.Ping, "client")));
             Assert.NotEqual(0, client.Client.Receive(new byte[1024]));
@@ -59,7 +59,7 @@ public class DisposeTests
     {
         using var silent = new TcpListener(IPAddress.Loopback, 0);
         silent.Start();
-        await using var mesh = Mesh.Start(1, Mesh.Options with { Method = "dpwa" });
+        await using var mesh = Mesh.Start(1, Mesh.Options with { Method = "dpwa", TrustedNetwork = true });
         DpwaConnection worker = mesh.Workers[0];
         worker.AddPeer(new("silent", "127.0.0.1", Pair.PortOf(silent.LocalEndpoint)));
         float[] model = [1];
@@ -74,9 +74,25 @@ public class DisposeTests
     }
 
     [Fact]
+    public async Task Disposing_ends_a_handshake_with_a_silent_peer()
+    {
+        using var silent = new TcpListener(IPAddress.Loopback, 0);
+        silent.Start();
+        await using var mesh = Mesh.Start(1, Mesh.Options with { TimeProvider = new ManualTime() });
+        mesh.Workers[0].AddPeer(new("silent", "127.0.0.1", Pair.PortOf(silent.LocalEndpoint)));
+        mesh.Workers[0].UpdateSend([1], 1);
+        using TcpClient accepted = await silent.AcceptTcpClientAsync(TestContext.Current.CancellationToken);
+        await accepted.GetStream().ReadExactlyAsync(new byte[LocalHandshake.HelloSize], TestContext.Current.CancellationToken);
+
+        await mesh.Workers[0].DisposeAsync();
+
+        Assert.Equal(0, await accepted.GetStream().ReadAsync(new byte[1], TestContext.Current.CancellationToken));
+    }
+
+    [Fact]
     public async Task Disposing_completes_while_a_client_is_stuck_and_every_lease_ends()
     {
-        await using var mesh = Mesh.Published(1, _ => new float[Large]);
+        await using var mesh = Mesh.Published(1, _ => new float[Large], Mesh.Options with { TrustedNetwork = true });
         DpwaConnection worker = mesh.Workers[0];
         using var client = new TcpClient("127.0.0.1", Pair.PortOf(worker.ListenEndPoint));
         client.Client.Send(Frames.Of(Frames.Request(MessageType.Fetch, "client", fingerprint: worker.Status.Fingerprint)));

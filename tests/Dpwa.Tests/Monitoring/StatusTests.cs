@@ -138,7 +138,7 @@ public class StatusTests
             while (true)
                 await visit.Send(Frames.Reply(await visit.Request(), MessageType.Status, HostilePeer.Name), Encoding.UTF8.GetBytes(body));
         });
-        using WorkerQuery query = Query(evil.Node);
+        using WorkerQuery query = Query(evil.Node, hasKey: false);
         TransportException e = await Assert.ThrowsAsync<TransportException>(() => Ask(query, withSketch: true));
         Assert.EndsWith("an invalid status", e.Message, StringComparison.Ordinal);
     }
@@ -210,9 +210,9 @@ public class StatusTests
     private static WorkerQuery Query(DpwaConnection worker) =>
         Query(new WorkerAddress(worker.Status.Name, "127.0.0.1", Pair.PortOf(worker.ListenEndPoint)));
 
-    private static WorkerQuery Query(WorkerAddress worker)
+    private static WorkerQuery Query(WorkerAddress worker, bool hasKey = true)
     {
-        DpwaOptions options = Mesh.Options with { Workers = [worker] };
-        return new(new SocketHost(options, identity: null), identity: "", worker, options);
+        DpwaOptions options = Mesh.Options with { Workers = [worker], TrustedNetwork = !hasKey };
+        return new(new SocketHost(options, WorkerAddress.Operator), WorkerAddress.Operator, worker, options);
     }
 }

@@ -9,6 +9,8 @@ internal static class Identities
 {
     public const string Key = "00112233445566778899aabbccddeeff0123456789abcdef0123456789abcdef";
 
+    public const string OtherKey = "ffeeddccbbaa99887766554433221100fedcba9876543210fedcba9876543210";
+
     private const string Variable = "DPWA_TEST_CLUSTER_KEY";
 
     private static readonly DateTimeOffset Now = DateTimeOffset.UtcNow;
@@ -27,6 +29,9 @@ internal static class Identities
     /// <summary>Returns the identity of a member that has the cluster key.</summary>
     public static WorkerIdentity Of(string name, string cluster = "", string key = Key) =>
         ClusterKey.Parse(path: null, key).Mint(cluster, name);
+
+    /// <summary>Returns the identity of a worker with default settings, whose user has this key.</summary>
+    public static WorkerIdentity OfUser(string name, string key = Key) => new(name, UserKey.Load(key, home: "", temporary: ""));
 
     /// <summary>Returns the identity of a member with a certificate that is valid today.</summary>
     public static WorkerIdentity Member(string name) => Certified(name, Now.AddDays(-1), Now.AddDays(1));

@@ -100,7 +100,7 @@ public sealed class HostNameTests : IDisposable
     [Theory]
     [InlineData("tcp")]
     [InlineData("auto")]
-    public async Task Without_encryption_a_worker_needs_no_OpenSSL(string transport)
+    public async Task On_one_machine_a_worker_needs_no_OpenSSL(string transport)
     {
         await using Machines machines = await Machines.CreateAsync(1);
         _folder.Write(

@@ -1,10 +1,9 @@
 using Dpwa.Hosting;
-using Dpwa.Transport.Rpc;
 
 namespace Dpwa.Cli.Run.Machine;
 
 /// <summary>Tests whether workers of this machine can listen on their ports, by opening and closing them.</summary>
-internal sealed class PortCheck(IHost host, DpwaOptions options)
+internal sealed class PortCheck(DpwaOptions options)
 {
     /// <summary>
     /// Returns one sentence for each worker that cannot listen, with its line in the configuration. An unknown host name is
@@ -28,7 +27,7 @@ internal sealed class PortCheck(IHost host, DpwaOptions options)
     {
         try
         {
-            listeners.Add((WorkerListener.Try(host, worker, options), worker));
+            listeners.Add((WorkerListener.Try(worker, options), worker));
             return null;
         }
         catch (DpwaBindException e)

@@ -8,6 +8,9 @@ internal interface IHost
     /// <summary>The clock and the timers.</summary>
     TimeProvider Time { get; }
 
+    /// <summary>Whether peers must prove a key or a certificate. The simulator has none.</summary>
+    bool Authenticates => false;
+
     /// <summary>Starts work: on a thread of its own, or in the simulator at once, until it waits.</summary>
     void Run(Func<ValueTask> work);
 
@@ -44,10 +47,10 @@ internal interface IDuplex : IDisposable
     /// <summary>A key for the remote machine, so that a flood evicts its own connections first.</summary>
     ulong Source => 0;
 
-    /// <summary>The progress of the TLS handshake of an accepted connection. May be read on any thread.</summary>
+    /// <summary>The progress of the handshake of an accepted connection. May be read on any thread.</summary>
     HandshakeStage Stage => HandshakeStage.Waiting;
 
-    /// <summary>Sets an action for whenever a further part of the peer's TLS handshake has arrived.</summary>
+    /// <summary>Sets an action for whenever a further part of the peer's handshake has arrived.</summary>
     void OnHandshakeProgress(Action progressed)
     {
     }
@@ -60,7 +63,7 @@ internal interface IDuplex : IDisposable
 
     /// <summary>
     /// Waits until data has arrived, or the connection has ended. That may take hours, and holds no thread. On an accepted connection,
-    /// it is the first call, and includes the TLS handshake.
+    /// it is the first call, and includes the handshake.
     /// </summary>
     /// <exception cref="TransportException">The peer was rejected in the handshake.</exception>
     ValueTask WhenReadableAsync();
@@ -76,13 +79,13 @@ internal interface IDuplex : IDisposable
     void Abort();
 }
 
-/// <summary>The progress of a client's TLS handshake.</summary>
+/// <summary>The progress of a client's handshake.</summary>
 internal enum HandshakeStage
 {
-    /// <summary>The ClientHello is not complete yet, or the connection is not encrypted.</summary>
+    /// <summary>The client's hello is not complete yet, or the connection has no handshake.</summary>
     Waiting,
 
-    /// <summary>The ClientHello was answered. The client needs a round trip for its certificate.</summary>
+    /// <summary>The hello was answered. The client needs a round trip for its certificate or proof.</summary>
     Answered,
 
     Authenticated,

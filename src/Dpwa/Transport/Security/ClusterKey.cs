@@ -89,6 +89,9 @@ internal sealed class ClusterKey
         }
     }
 
+    /// <summary>Returns the HMAC-SHA256 of a message.</summary>
+    public byte[] Sign(ReadOnlySpan<byte> message) => ManagedHmac.Of(_secret, message);
+
     /// <summary>Returns the authority's private key: 32 bytes, big-endian.</summary>
     public byte[] AuthorityKey(string cluster) =>
         FirstKey(attempt =>

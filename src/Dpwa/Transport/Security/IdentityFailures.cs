@@ -10,7 +10,10 @@ namespace Dpwa.Transport.Security;
 internal static class IdentityFailures
 {
     private const string SameForAll =
-        "All workers need the same token, the same 'cluster_key' and 'cluster', or certificates from the same authority ('tls')";
+        $"All workers need the same ~/{UserKey.FileName}, the same token, the same 'cluster_key' and 'cluster', or certificates from the "
+        + "same authority ('tls')";
+
+    private const string AllOrNone = "Set 'trusted_network' for all workers or for none";
 
     /// <summary>
     /// Returns the failure for a fault of the other side. The detail is the name in its certificate, or the end of its validity.
@@ -21,7 +24,7 @@ internal static class IdentityFailures
             fault switch
             {
                 IdentityFault.NoCertificate => $"{remote} sent no certificate. {SameForAll}",
-                IdentityFault.OtherAuthority => $"{remote} has a certificate from a different authority. {SameForAll}",
+                IdentityFault.OtherAuthority => $"{remote} has another key, or a certificate from a different authority. {SameForAll}",
                 IdentityFault.Expired =>
                     $"{remote} has an expired certificate ({detail}). Renew it. If it should still be valid, "
                         + "check the clocks of both machines",
@@ -34,8 +37,8 @@ internal static class IdentityFailures
                     $"{remote} has a certificate that is not a worker certificate ({detail}). See docs/guides/encryption.md",
                 IdentityFault.OtherSender =>
                     $"{remote} has the certificate of '{UntrustedText.Printable(detail)}' but sent a message under a different name",
-                IdentityFault.NotEncrypted => $"{remote} does not use encryption, but this worker requires it. {SameForAll}",
-                IdentityFault.Encrypted => $"{remote} uses encryption, but this worker has neither 'tls' nor 'cluster_key'. {SameForAll}",
+                IdentityFault.NotEncrypted => $"{remote} has no key, but this worker requires one. {AllOrNone}",
+                IdentityFault.Encrypted => $"{remote} uses a key, but this worker has none. {AllOrNone}",
                 _ => $"{remote} cannot be authenticated. {SameForAll}",
             });
 
@@ -47,7 +50,7 @@ internal static class IdentityFailures
             {
                 IdentityFault.NoCertificate => $"{remote} rejected the connection because it received no certificate. {SameForAll}",
                 IdentityFault.OtherAuthority =>
-                    $"{remote} rejected the local certificate because it is from a different authority. {SameForAll}",
+                    $"{remote} rejected the connection because it has another key, or a different authority. {SameForAll}",
                 IdentityFault.Expired =>
                     $"{remote} rejected the local certificate because it has expired. Renew it. If it should "
                         + "still be valid, check the clocks of both machines",
@@ -60,10 +63,8 @@ internal static class IdentityFailures
                     $"{remote} rejected the local certificate because it is not a worker certificate. See docs/guides/encryption.md",
                 IdentityFault.OtherSender =>
                     $"{remote} rejected the connection because the sender of a message did not match the certificate",
-                IdentityFault.NotEncrypted =>
-                    $"{remote} requires encryption, but the local configuration has neither 'tls' nor 'cluster_key'. {SameForAll}",
-                IdentityFault.Encrypted =>
-                    $"{remote} has neither 'tls' nor 'cluster_key', but the local configuration requires encryption. {SameForAll}",
+                IdentityFault.NotEncrypted => $"{remote} requires a key, but the local configuration has none. {AllOrNone}",
+                IdentityFault.Encrypted => $"{remote} has no key, but the local configuration requires one. {AllOrNone}",
                 _ => $"{remote} rejected the connection for an unknown reason. {SameForAll}",
             });
 

@@ -30,7 +30,8 @@ internal static class SecretFile
     {
         try
         {
-            using SafeFileHandle file = File.OpenHandle(path);
+            // On Windows, the process that has just created the file may still have it open for the rename.
+            using SafeFileHandle file = File.OpenHandle(path, share: FileShare.Read | FileShare.Delete);
 
             // Check the open file instead of the path, which may point to another file a moment later.
             if (isSecret && !OperatingSystem.IsWindows() && (File.GetUnixFileMode(file) & Others) != UnixFileMode.None)

@@ -12,6 +12,16 @@ namespace Dpwa.Transport.Security;
 /// </summary>
 internal sealed class WorkerIdentity
 {
+    private readonly Lazy<WorkerIdentity>? _minted;
+
+    /// <summary>Creates an identity without a certificate yet. Connections within a machine need none; see <see cref="ForTls"/>.</summary>
+    internal WorkerIdentity(string name, UserKey key)
+    {
+        Name = name;
+        UserKey = key;
+        _minted = new(() => key.Mint(name));
+    }
+
     internal WorkerIdentity(string name, X509Certificate2 certificate, X509Certificate2 authority)
     {
         Name = name;
@@ -27,6 +37,9 @@ internal sealed class WorkerIdentity
     /// <summary>The name.</summary>
     public string Name { get; }
 
+    /// <summary>The user's key if the identity comes from it; otherwise, null.</summary>
+    public UserKey? UserKey { get; }
+
     /// <summary>The time until which peers accept the identity: certificate and authority are valid.</summary>
     public DateTimeOffset ValidUntil
     {
@@ -39,10 +52,10 @@ internal sealed class WorkerIdentity
     }
 
     /// <summary>The certificate with its key, prepared for many connections.</summary>
-    internal SslStreamCertificateContext Certificate { get; }
+    internal SslStreamCertificateContext Certificate => field ?? _minted!.Value.Certificate;
 
     /// <summary>The authority whose certificates are trusted.</summary>
-    internal X509Certificate2 Authority { get; }
+    internal X509Certificate2 Authority => field ?? _minted!.Value.Authority;
 
     /// <summary>The TLS versions to offer. Requesting TLS 1.3 can fail the handshake on macOS, and before Windows Server 2022.</summary>
     [SuppressMessage("Security", "CA5398", Justification = "The system's default may allow TLS 1.0.")]
@@ -50,14 +63,12 @@ internal sealed class WorkerIdentity
         ? SslProtocols.Tls12 | SslProtocols.Tls13
         : SslProtocols.Tls12;
 
-    /// <summary>
-    /// Loads a worker's identity from <c>tls</c> or <c>cluster_key</c>. Null if the options have neither.
-    /// </summary>
+    /// <summary>Loads a worker's identity from <c>tls</c>, <c>cluster_key</c> or the user's key. Null on a trusted network.</summary>
     /// <exception cref="DpwaConfigurationException">The options, a certificate or a key are invalid.</exception>
     public static WorkerIdentity? Load(DpwaOptions options, string name)
     {
         if (options is { Tls: null, ClusterKey: null })
-            return null;
+            return options.TrustedNetwork ? null : new(name, UserKey.Load());
         options.Validate();
         if (options.ClusterKey is { } key)
             return ClusterKey.Load(options, key).Mint(options.Cluster, name);
@@ -86,6 +97,30 @@ internal sealed class WorkerIdentity
             options.Source,
             $"tls: this machine has no certificate and key for the operator or for a worker (looked for {looked} first); copy them to "
                 + "this machine");
+    }
+
+    /// <summary>Returns this identity with a certificate.</summary>
+    /// <param name="remote">The other side of the connection that needs it.</param>
+    /// <exception cref="TransportException">This system cannot create one.</exception>
+    public WorkerIdentity ForTls(string remote)
+    {
+        try
+        {
+            return _minted?.Value ?? this;
+        }
+        catch (DpwaConfigurationException e)
+        {
+            string text = $"the connection with {remote} must be encrypted, but {e.Errors[0].Message.TrimEnd('.')}. If you trust everyone "
+                + "on the network, set 'trusted_network: on' for all workers";
+            throw new TransportException(new Failure(FailureKind.NotAuthenticated, text) { Identity = IdentityFault.NoCertificate }, e);
+        }
+    }
+
+    /// <summary>Frees an identity that was only checked. Windows keeps its private key in a file until then.</summary>
+    public void Discard()
+    {
+        if (_minted is null)
+            Certificate.TargetCertificate.Dispose();
     }
 
     /// <summary>Returns the name.</summary>

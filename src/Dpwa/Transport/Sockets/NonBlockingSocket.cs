@@ -35,12 +35,14 @@ internal abstract class NonBlockingSocket : IDisposable
         _socket = socket;
         IsPending = isAccepted;
         Source = SourceOf(socket.RemoteEndPoint);
+        if (socket is { LocalEndPoint: IPEndPoint here, RemoteEndPoint: IPEndPoint there })
+            Ends = (here, there);
         socket.Blocking = false;
 
         // Messages are either short or long. Waiting to combine small packets would only add latency.
         Set(SocketOptionLevel.Tcp, SocketOptionName.NoDelay, 1);
         KeepAlive();
-        CongestionControl.Choose(socket, IsWithinHost());
+        CongestionControl.Choose(socket, IsWithinHost);
     }
 
     public Socket Socket => _socket;
@@ -50,6 +52,12 @@ internal abstract class NonBlockingSocket : IDisposable
 
     /// <inheritdoc cref="IDuplex.Source"/>
     public ulong Source { get; }
+
+    /// <summary>The addresses of the two sides; null if the connection had already ended.</summary>
+    public (IPEndPoint Here, IPEndPoint There)? Ends { get; }
+
+    /// <summary>Whether the other side is a process of this machine. That may be a tunnel to another one.</summary>
+    public bool IsWithinHost => Ends is var (here, there) && (IPAddress.IsLoopback(there.Address) || there.Address.Equals(here.Address));
 
     /// <summary>Counts this socket from when it is aborted until it is disposed; or null.</summary>
     public AbortedSockets? Aborted { get; init; }
@@ -100,6 +108,21 @@ internal abstract class NonBlockingSocket : IDisposable
         {
             return false;
         }
+    }
+
+    /// <summary>Waits for the peer's next byte, and leaves it in the socket. Returns null if the connection has ended.</summary>
+    public async ValueTask<byte?> PeekAsync()
+    {
+        byte[] first = new byte[1];
+        int count = 0;
+        while (count == 0)
+        {
+            await WhenReadableAsync().ConfigureAwait(false);
+            if (IsAborted || !TryReceive(first, out count, SocketFlags.Peek))
+                return null;
+        }
+
+        return first[0];
     }
 
     /// <summary>Blocks the thread until something can be sent or received. It may also return earlier.</summary>
@@ -190,13 +213,6 @@ internal abstract class NonBlockingSocket : IDisposable
         {
             // It has already ended.
         }
-    }
-
-    private bool IsWithinHost()
-    {
-        if (_socket.RemoteEndPoint is not IPEndPoint there || _socket.LocalEndPoint is not IPEndPoint here)
-            return false;
-        return IPAddress.IsLoopback(there.Address) || there.Address.Equals(here.Address);
     }
 
     /// <summary>

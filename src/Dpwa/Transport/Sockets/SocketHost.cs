@@ -6,7 +6,7 @@ using Dpwa.Transport.Security;
 
 namespace Dpwa.Transport.Sockets;
 
-/// <summary>Runs a worker or a relay with sockets and threads. With an identity, all connections are encrypted.</summary>
+/// <summary>Runs a worker or a relay with sockets and threads. With an identity, all connections are authenticated.</summary>
 /// <remarks>
 /// This is the real network behind <see cref="IHost"/>, which the simulator replaces. A worker's work runs on
 /// <see cref="DedicatedThreads"/>, where it may block, so connecting is synchronous despite its signature. A relay never connects.
@@ -34,6 +34,8 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity, 
 
     public TimeProvider Time { get; } = threads == ThreadModel.Pooled ? options.TimeProvider : DedicatedTimers.For(options.TimeProvider);
 
+    public bool Authenticates => identity is not null;
+
     [SuppressMessage("ApiDesign", "RS0030", Justification = "The simulator has another host.")]
     public async ValueTask YieldAsync() => await Task.Yield();
 
@@ -46,7 +48,7 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity, 
         var listener = SocketListener.Listen(self, client =>
         {
             NonBlockingSocket socket = Adopt(client);
-            IDuplex duplex = Open(socket, AddressOf(client));
+            IDuplex duplex = Accept(socket, AddressOf(client));
             socket.Run(() => Begin(() => accepted(duplex)));
             _aborted.WaitUntilFew();
         });
@@ -58,36 +60,14 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity, 
 
     public async ValueTask<IDuplex> ConnectAsync(WorkerAddress peer, TimeSpan timeout)
     {
-        // The caller's timeout limits only the TCP connection. The configured one then limits each pause in the TLS handshake.
-        using var stall = new CancellationTokenSource(options.Timeout, Time);
-        using CancellationTokenSource connectTimeout = timeout < options.Timeout ? new(timeout, Time) : new();
-        using CancellationTokenRegistration onClosing = _closing.Token.Register(stall.Cancel);
-        using CancellationTokenRegistration onStall = stall.Token.Register(connectTimeout.Cancel);
-
-        var proxy = Proxy.For(peer, Environment.GetEnvironmentVariable);
-        IDuplex? duplex = null;
         try
         {
-            duplex = Open(SocketConnector.Connect(peer, proxy, connectTimeout.Token), $"{peer}");
-            if (duplex is TlsDuplex encrypted)
-            {
-                stall.CancelAfter(options.Timeout);
-                encrypted.OnHandshakeProgress(() => stall.CancelAfter(options.Timeout));
-                await encrypted.AuthenticateAsync(peer.Name is "" ? null : peer.Name, stall.Token).ConfigureAwait(false);
-            }
-
-            return duplex;
+            return await TryConnectAsync(peer, timeout, identity?.UserKey).ConfigureAwait(false)
+                ?? (await TryConnectAsync(peer, timeout, localKey: null).ConfigureAwait(false))!;
         }
-        catch (TransportException e) when (duplex is null && connectTimeout.IsCancellationRequested)
+        catch (TransportException e) when (e.Failure.Identity == IdentityFault.OtherAuthority && identity?.UserKey is { } key)
         {
-            string text = proxy is null ? $"{peer} did not accept a connection within {timeout.TotalSeconds:0.###} s" : e.Failure.Text;
-            throw new TransportException(new Failure(FailureKind.ConnectTimedOut, text), e);
-        }
-        catch (TransportException e) when (duplex is not null && stall.IsCancellationRequested)
-        {
-            double seconds = options.Timeout.TotalSeconds;
-            string text = $"{peer} accepted the connection but did not complete the TLS handshake within {seconds:0.###} s";
-            throw new TransportException(new Failure(FailureKind.TimedOut, text), e);
+            throw new TransportException(key.Mismatch(peer), e);
         }
     }
 
@@ -135,9 +115,80 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity, 
         return $"{client.RemoteEndPoint}";
     }
 
-    private IDuplex Open(NonBlockingSocket socket, string remote)
+    private IDuplex Accept(NonBlockingSocket socket, string remote)
     {
         socket.EndWith(_closing.Token);
-        return identity is null ? new TcpDuplex(socket, remote) : new TlsDuplex(socket, remote, identity, Time);
+        return identity switch
+        {
+            null => new TcpDuplex(socket, remote),
+            { UserKey: null } => new TlsDuplex(socket, remote, identity, Time),
+            _ => new AcceptedDuplex(socket, remote, identity, Time),
+        };
+    }
+
+    /// <summary>Connects and authenticates. Returns null if <paramref name="localKey"/> was tried, and has met a tunnel.</summary>
+    private async ValueTask<IDuplex?> TryConnectAsync(WorkerAddress peer, TimeSpan timeout, UserKey? localKey)
+    {
+        // The caller's timeout limits only the TCP connection. The configured one then limits each pause in the handshake.
+        using var stall = new CancellationTokenSource(options.Timeout, Time);
+        using CancellationTokenSource connectTimeout = timeout < options.Timeout ? new(timeout, Time) : new();
+        using CancellationTokenRegistration onClosing = _closing.Token.Register(stall.Cancel);
+        using CancellationTokenRegistration onStall = stall.Token.Register(connectTimeout.Cancel);
+
+        var proxy = Proxy.For(peer, Environment.GetEnvironmentVariable);
+        NonBlockingSocket? socket = null;
+        IDuplex? duplex = null;
+        try
+        {
+            socket = SocketConnector.Connect(peer, proxy, connectTimeout.Token);
+            socket.EndWith(_closing.Token);
+            if (identity is null)
+                duplex = new TcpDuplex(socket, $"{peer}");
+            else if (localKey is not null && socket.IsWithinHost)
+                duplex = await ProveLocallyAsync(socket, peer, localKey, stall).ConfigureAwait(false);
+            else
+                duplex = await EncryptAsync(socket, peer, identity, stall).ConfigureAwait(false);
+            return duplex;
+        }
+        catch (TransportException e) when (socket is null && connectTimeout.IsCancellationRequested)
+        {
+            string text = proxy is null ? $"{peer} did not accept a connection within {timeout.TotalSeconds:0.###} s" : e.Failure.Text;
+            throw new TransportException(new Failure(FailureKind.ConnectTimedOut, text), e);
+        }
+        catch (TransportException e) when (socket is not null && stall.IsCancellationRequested)
+        {
+            double seconds = options.Timeout.TotalSeconds;
+            string text = $"{peer} accepted the connection but did not complete the handshake within {seconds:0.###} s";
+            throw new TransportException(new Failure(FailureKind.TimedOut, text), e);
+        }
+        finally
+        {
+            if (duplex is null)
+                socket?.Dispose();
+        }
+    }
+
+    private async ValueTask<IDuplex?> ProveLocallyAsync(
+        NonBlockingSocket socket, WorkerAddress peer, UserKey key, CancellationTokenSource stall)
+    {
+        stall.CancelAfter(options.Timeout);
+        using CancellationTokenRegistration giveUp = stall.Token.Register(socket.Abort);
+        bool isDirect = await new LocalHandshake(socket, $"{peer}", key).ConnectAsync().ConfigureAwait(false);
+        return isDirect ? new TcpDuplex(socket, $"{peer}") : null;
+    }
+
+    private async ValueTask<IDuplex> EncryptAsync(
+        NonBlockingSocket socket, WorkerAddress peer, WorkerIdentity own, CancellationTokenSource stall)
+    {
+        // Creating the certificate is not the peer's delay.
+        stall.CancelAfter(Timeout.InfiniteTimeSpan);
+        var encrypted = new TlsDuplex(socket, $"{peer}", own.ForTls($"{peer}"), Time);
+        stall.CancelAfter(options.Timeout);
+        encrypted.OnHandshakeProgress(() => stall.CancelAfter(options.Timeout));
+
+        // The user's key serves all of the user's runs. If a worker of another one answers, its envelope explains that better.
+        string? expected = peer.Name is "" || own.UserKey is not null ? null : peer.Name;
+        await encrypted.AuthenticateAsync(expected, stall.Token).ConfigureAwait(false);
+        return encrypted;
     }
 }

@@ -54,11 +54,11 @@ internal sealed class TcpDuplex(NonBlockingSocket socket, string remote) : IDupl
 
     public void Dispose() => socket.Dispose();
 
-    /// <summary>Tells a peer that encrypts that this worker does not, because otherwise neither side would know why it fails.</summary>
+    /// <summary>Tells a peer with a key that this worker has none, because otherwise neither side would know why it fails.</summary>
     private async ValueTask ThrowIfEncryptedAsync(byte first)
     {
         _hasReceived = true;
-        if (first != TlsHandshake.FirstByte)
+        if (first is not (TlsHandshake.FirstByte or LocalHandshake.FirstByte))
             return;
         socket.TrySend(IdentityFailures.Message(IdentityFault.Encrypted), out _);
         await socket.LingerAsync().ConfigureAwait(false);

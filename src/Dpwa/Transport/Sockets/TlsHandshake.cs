@@ -49,6 +49,23 @@ internal sealed class TlsHandshake(
                 or AuthenticationException
                 or NotSupportedException;
 
+    /// <summary>Rejects a client whose first byte does not begin a TLS handshake. If it is a worker, it is told why.</summary>
+    /// <exception cref="TransportException">The client was rejected.</exception>
+    public static async ValueTask ThrowUnlessTlsAsync(NonBlockingSocket socket, byte first, string remote, string self)
+    {
+        if (first == FirstByte)
+            return;
+        IdentityFault fault = first switch
+        {
+            Plain => IdentityFault.NotEncrypted,
+            LocalHandshake.FirstByte => IdentityFault.OtherAuthority,
+            _ => throw new TransportException(new Failure(FailureKind.Protocol, $"{remote} does not speak the Dpwa protocol")),
+        };
+        socket.TrySend(IdentityFailures.Message(fault, self), out _);
+        await socket.LingerAsync().ConfigureAwait(false);
+        throw new TransportException(IdentityFailures.Detected(remote, fault));
+    }
+
     /// <summary>Performs the handshake of the side that has connected. Returns the peer's name.</summary>
     /// <exception cref="TransportException">The peer is not the expected worker, or the handshake has failed.</exception>
     public async ValueTask<string> ConnectAsync(string? expected)
@@ -85,9 +102,9 @@ internal sealed class TlsHandshake(
     {
         try
         {
-            if (await PeekAsync().ConfigureAwait(false) is not { } first)
+            if (await socket.PeekAsync().ConfigureAwait(false) is not { } first)
                 return null;
-            await ThrowUnlessTlsAsync(first).ConfigureAwait(false);
+            await ThrowUnlessTlsAsync(socket, first, remote, identity.Name).ConfigureAwait(false);
             Task handshake = AuthenticateAsServerAsync();
             while (!handshake.IsCompleted)
             {
@@ -113,32 +130,6 @@ internal sealed class TlsHandshake(
                 return null;
             throw new TransportException(FailureOf(e), e);
         }
-    }
-
-    /// <summary>Waits for the client's first byte, and leaves it in the socket. Returns null if the connection has ended.</summary>
-    private async ValueTask<byte?> PeekAsync()
-    {
-        byte[] first = new byte[1];
-        int count = 0;
-        while (count == 0)
-        {
-            await socket.WhenReadableAsync().ConfigureAwait(false);
-            if (socket.IsAborted || !socket.TryReceive(first, out count, SocketFlags.Peek))
-                return null;
-        }
-
-        return first[0];
-    }
-
-    private async ValueTask ThrowUnlessTlsAsync(byte first)
-    {
-        if (first == FirstByte)
-            return;
-        if (first != Plain)
-            throw new TransportException(new Failure(FailureKind.Protocol, $"{remote} does not speak the Dpwa protocol"));
-        socket.TrySend(IdentityFailures.Message(IdentityFault.NotEncrypted, identity.Name), out _);
-        await socket.LingerAsync().ConfigureAwait(false);
-        throw new TransportException(IdentityFailures.Detected(remote, IdentityFault.NotEncrypted));
     }
 
     private Task AuthenticateAsServerAsync() => tls.AuthenticateAsServerAsync(new SslServerAuthenticationOptions

@@ -21,6 +21,7 @@ internal sealed class AttackedWorker : IAsyncDisposable
             TimeProvider = Time,
             Method = "ad-psgd",
             Transport = TransportChoice.Tcp,
+            TrustedNetwork = true,
 
             // The number of steps before two workers meet depends on the machine, so it must not lead to a state transfer.
             Bootstrap = BootstrapSource.None,

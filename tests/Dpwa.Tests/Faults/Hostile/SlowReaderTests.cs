@@ -16,7 +16,7 @@ public class SlowReaderTests
         const int length = 4_000_000;
         float[] model = new float[length];
         DpwaOptions options = Mesh.Options with { Bootstrap = BootstrapSource.None, TimeProvider = new ManualTime() };
-        await using var mesh = Mesh.Published(2, _ => model, options);
+        await using var mesh = Mesh.Published(2, _ => model, options with { TrustedNetwork = true });
         DpwaConnection worker = mesh.Workers[0];
         List<RawClient> slow = [];
         for (int i = 0; i < 8; i++)

@@ -89,7 +89,7 @@ public sealed class CertificateFileTests : IDisposable
         Write("operator", Issue(_authority, "operator", Now, Now.AddDays(1)));
         Assert.Equal("operator", WorkerIdentity.LoadOperator(Options("w1"))!.Name);
         Assert.Equal("operator", WorkerIdentity.LoadOperator(Options("w1") with { Tls = null, ClusterKey = Identities.Source })!.Name);
-        Assert.Null(WorkerIdentity.LoadOperator(Options("w1") with { Tls = null }));
+        Assert.Null(WorkerIdentity.LoadOperator(Options("w1") with { Tls = null, TrustedNetwork = true }));
     }
 
     /// <summary>Exceptions end up in logs, so they must not contain a key.</summary>

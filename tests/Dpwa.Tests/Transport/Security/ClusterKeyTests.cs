@@ -130,10 +130,9 @@ public sealed class ClusterKeyTests : IDisposable
     public void No_worker_can_be_named_operator()
     {
         DpwaOptions options = Options(WorkerAddress.Operator);
-        options.Validate();
         Assert.Contains(
             "no worker may be named 'operator'",
-            Assert.Throws<DpwaConfigurationException>(() => (options with { ClusterKey = Identities.Source }).Validate()).Message,
+            Assert.Throws<DpwaConfigurationException>(options.Validate).Message,
             StringComparison.Ordinal);
     }
 

@@ -66,7 +66,7 @@ public class RejectionTests
     [Theory]
     [InlineData(false, FailureKind.TimedOut, "evil at 127.0.0.1:* did not respond within 20 s")]
     [InlineData(true, FailureKind.TimedOut,
-        "evil at 127.0.0.1:* accepted the connection but did not complete the TLS handshake within 20 s")]
+        "evil at 127.0.0.1:* accepted the connection but did not complete the handshake within 20 s")]
     public async Task A_silent_peer_is_reported_after_the_timeout(bool encrypts, FailureKind kind, string text)
     {
         await using var peer = new SilentPeer();

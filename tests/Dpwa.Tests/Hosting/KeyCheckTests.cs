@@ -1,0 +1,107 @@
+using Dpwa.Hosting;
+using Dpwa.Monitoring;
+using Dpwa.Tests.Support;
+using Dpwa.Transport.Sockets;
+
+namespace Dpwa.Tests.Hosting;
+
+/// <summary>Tests which worker gives up when two with different keys meet.</summary>
+public class KeyCheckTests
+{
+    private const string Here = "127.0.0.1";
+
+    /// <summary>The same machine, but not according to the configuration.</summary>
+    private const string There = "localhost";
+
+    private readonly float[] _model = new float[100];
+
+    [Fact]
+    public async Task A_newcomer_with_another_key_fails_and_the_first_worker_goes_on()
+    {
+        using var logs = new RecordingLogs();
+        await using DpwaConnection first = Start("w1", Identities.Key, logs);
+        Step(first);
+        await using DpwaConnection newcomer = Start("w2", Identities.OtherKey);
+        Introduce(first, newcomer, Here);
+
+        string message = Assert.Throws<DpwaConfigurationException>(() => Join(newcomer)).Message;
+        Assert.Matches("cannot join the run: w1 .* has another key.*token", message);
+        await logs.Logged(nameof(LogMessages.ClientRejected));
+        Step(first);
+    }
+
+    [Fact]
+    public async Task A_worker_that_joins_nobody_fails_at_a_later_step()
+    {
+        await using DpwaConnection first = Start("w1", Identities.Key);
+        Step(first);
+        await using DpwaConnection newcomer = Start("w2", Identities.OtherKey);
+        Introduce(first, newcomer, Here);
+
+        Exception? error = null;
+        await Eventually.Is(() => (error = Record.Exception(() => Step(newcomer))) is not null, "the newcomer fails");
+        Assert.Contains("has another key", Assert.IsType<DpwaConfigurationException>(error).Message, StringComparison.Ordinal);
+        Step(first);
+    }
+
+    [Fact]
+    public async Task An_incoming_connection_does_not_end_a_worker_that_has_taken_no_step()
+    {
+        await using DpwaConnection first = Start("w1", Identities.Key);
+        await using DpwaConnection newcomer = Start("w2", Identities.OtherKey);
+        newcomer.AddPeer(AddressOf(first, Here));
+        Assert.Throws<DpwaConfigurationException>(() => Join(newcomer));
+        Assert.False(Join(first).HasModel);
+        Step(first);
+    }
+
+    [Theory]
+    [InlineData(Here, Here)]
+    [InlineData(There, Here)]
+    [InlineData(There, There)]
+    public async Task A_worker_that_has_met_its_own_run_ignores_a_stranger(string hostOfPeer, string hostOfStranger)
+    {
+        await using DpwaConnection stranger = Start("w3", Identities.OtherKey);
+        await using DpwaConnection peer = Start("w2", Identities.Key);
+        await using DpwaConnection worker = Start("w1", Identities.Key);
+        Introduce(worker, peer, hostOfPeer);
+        worker.AddPeer(AddressOf(stranger, hostOfStranger));
+        Assert.Null(Record.Exception(() => Join(worker)));
+        Step(worker);
+    }
+
+    [Fact]
+    public async Task Workers_of_one_machine_do_not_begin_a_run_of_their_own_next_to_another_machine()
+    {
+        await using DpwaConnection otherMachine = Start("w3", Identities.OtherKey);
+        await using DpwaConnection neighbor = Start("w2", Identities.Key);
+        await using DpwaConnection worker = Start("w1", Identities.Key);
+        Introduce(worker, neighbor, Here);
+        worker.AddPeer(AddressOf(otherMachine, There));
+        Assert.Contains("has another key", Assert.Throws<DpwaConfigurationException>(() => Join(worker)).Message, StringComparison.Ordinal);
+    }
+
+    private static DpwaConnection Start(string name, string key, RecordingLogs? logs = null)
+    {
+        var options = new DpwaOptions { Workers = [new WorkerAddress(name, Here, 0)], Timeout = TimeSpan.FromSeconds(20) };
+        options = options with { LoggerFactory = logs ?? new RecordingLogs() };
+        return new DpwaConnection(new Worker(name, options, new SocketHost(options, Identities.OfUser(name, key))), parameters: null);
+    }
+
+    private static WorkerAddress AddressOf(DpwaConnection worker, string host) =>
+        new(worker.Status.Name, host, Pair.PortOf(worker.ListenEndPoint));
+
+    private static void Introduce(DpwaConnection one, DpwaConnection other, string host)
+    {
+        one.AddPeer(AddressOf(other, host));
+        other.AddPeer(AddressOf(one, host));
+    }
+
+    private BootstrapResult Join(DpwaConnection worker) => worker.Bootstrap(_model, wait: null, TestContext.Current.CancellationToken);
+
+    private void Step(DpwaConnection worker)
+    {
+        worker.UpdateSend(_model, 1);
+        worker.UpdateWait(_model, 1);
+    }
+}
