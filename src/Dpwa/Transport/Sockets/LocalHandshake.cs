@@ -120,9 +120,11 @@ internal sealed class LocalHandshake(NonBlockingSocket socket, string remote, Us
                 throw Closed();
             bytes = bytes[count..];
             if (count == 0)
-                await (_isServer ? socket.WhenReadableAsync() : socket.WaitAsync(sends: false, receives: true)).ConfigureAwait(false);
+                await WaitAsync().ConfigureAwait(false);
         }
     }
+
+    private ValueTask WaitAsync() => _isServer ? socket.WhenReadableAsync() : socket.WaitAsync(sends: false, receives: true);
 
     private TransportException Closed() => new(new Failure(FailureKind.Closed, $"{remote} closed the connection during the handshake"));
 }
