@@ -23,6 +23,7 @@ from torch.utils.data import DataLoader
 
 from dpwa._native import abi
 from dpwa._worker.core import WorkerCore
+from tests.support.clusters import moved_home
 from tests.support.handover import BEST
 from tests.support.scripts import NUMBERS, callback, module_of, trainer_of
 from tests.support.skips import needs
@@ -249,7 +250,7 @@ def is_relative_to_descriptor(event, arguments):
 def fuzz(me, program, state, is_quick, part):
     """Returns the number of cases, and the harm or the exception of each one that has failed."""
     root = Path.cwd() / "machine"
-    os.environ.update(HOME=str(root), XDG_DATA_HOME=str(Path.cwd() / "state"))
+    os.environ.update(moved_home(root), XDG_DATA_HOME=str(Path.cwd() / "state"))
     watch = Watch(root)
     me.delivery = Delivery()
     texts = hostile_texts(root)[: 3 if is_quick else None]

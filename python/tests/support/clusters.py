@@ -41,3 +41,8 @@ def cluster(workers=2, settings=PULL, ports=None):
         for i, port in enumerate(ports or free_ports(workers))
     )
     return f"workers:\n{nodes}{settings}"
+
+
+def moved_home(folder):
+    """Returns the variables of a worker with another home, which still needs its peers' key."""
+    return {"HOME": str(folder), "DPWA_CLUSTER_KEY": bytes(range(32)).hex()}

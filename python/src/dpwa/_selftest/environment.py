@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import re
+import secrets
 import socket
 from pathlib import Path
 
@@ -77,6 +78,7 @@ def create_environment(folder: Path, gpus: int) -> dict[str, str]:
     variables = {name: value for name, value in os.environ.items() if not _is_ignored(name.upper())}
     variables.update(SETTINGS)
     variables.update(dict.fromkeys(FOLDERS, str(folder)))
+    variables["DPWA_CLUSTER_KEY"] = secrets.token_hex(32)  # or Dpwa would create one in the home
 
     # The program has another working directory.
     if paths := variables.get("PYTHONPATH"):

@@ -15,6 +15,7 @@ from torch.utils.data import DataLoader
 from dpwa._integrations import files
 from dpwa._native import abi, received
 from dpwa._worker.core import WorkerCore
+from tests.support.clusters import moved_home
 from tests.support.handover import in_turn, take_over
 from tests.support.hostile import claim, record_with
 from tests.support.logs import returns_warnings
@@ -314,7 +315,7 @@ def fit_in_home(me):
 
     claim(me, record_with([[[0, ["step=5000.ckpt", None], ["last.ckpt", None], []]], [0]]))
     saving = ModelCheckpoint(filename="{step}", every_n_train_steps=20, save_last=True)
-    with mock.patch.dict(os.environ, HOME=os.path.abspath("home")):
+    with mock.patch.dict(os.environ, **moved_home(os.path.abspath("home"))):
         fit_in_turn(me, saving, [CSVLogger("~" if me.rank else "rented")])
 
 

@@ -11,6 +11,7 @@ import pytest
 import torch
 from torch.utils.data import DataLoader
 
+from tests.support.clusters import moved_home
 from tests.support.handover import in_turn, take_over
 from tests.support.logs import returns_warnings
 from tests.support.scripts import NUMBERS, module_of
@@ -64,7 +65,7 @@ def delete_checkpoints_in_home(me):
         trainer.save_checkpoint("~/next.ckpt")
 
     module, trainer = module_of(me, callbacks=[LambdaCallback(on_train_epoch_end=save_and_delete)])
-    with mock.patch.dict(os.environ, HOME=os.getcwd()):
+    with mock.patch.dict(os.environ, **moved_home(os.getcwd())):
         trainer.fit(module, DataLoader(NUMBERS, 8))
 
 
