@@ -231,7 +231,8 @@ class TestRefusals:
         (tmp_path / "ready-w2").touch()
         run = script.launch("--other_encoder", "w2")
         assert "its frozen weights (text_encoders.0.weight)" in " ".join(run.stdout.split())
-        assert (run.returncode != 0, script.notes("steps", "w2")) == (True, [])
+        assert run.returncode != 0
+        script.assert_one_model_is_saved(by="w1")
 
     def test_several_processes_in_one_worker(self, script):
         torchrun = ["-m", "torch.distributed.run", "--standalone", "--nproc-per-node", "2", SCRIPT]
