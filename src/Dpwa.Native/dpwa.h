@@ -320,7 +320,7 @@ typedef struct dpwa_hashes {
   uint32_t frozen;        /* the tensors that are neither trained nor averaged */
 } dpwa_hashes;
 
-/* FROZEN_WEIGHTS: 64 consecutive elements of a matrix, which may differ by 5 % and the quantization_error.
+/* FROZEN_WEIGHTS: 64 consecutive elements of a matrix, which may differ by their rounding and the quantization_error.
  * BATCH: the samples of a step, and its batches. It may differ, and then excuses a LEARNING_RATE or a WEIGHT_DECAY that differs by
  * at most twice its ratio. */
 enum dpwa_fingerprint_kind { DPWA_FROZEN_WEIGHTS, DPWA_LEARNING_RATE, DPWA_SETTING, DPWA_BATCH, DPWA_WEIGHT_DECAY };

@@ -42,10 +42,21 @@ def _make_mistakes(_):
         )
     )
     note(lambda: dpwa.Training(net, optimizer, 10, name="w9"))
+
+    def train(row):
+        for weight in net.parameters():
+            nn.init.zeros_(weight)
+        for _ in range(6):
+            optimizer.zero_grad()
+            net(row).backward()
+            optimizer.step()
+
     training = dpwa.Training(net, optimizer, 10)
-    for _ in range(6):
-        net(data[dist.get_rank()]).backward()
-        optimizer.step()
+    note(lambda: train(data[dist.get_rank()]))
+    training.close()
+    optimizer = torch.optim.SGD(net.parameters(), 0.001)
+    training = dpwa.Training(net, optimizer, 10)
+    train(data[1])
     note(optimizer.step if dist.get_rank() else training.stop)
     note(optimizer.step)
     training.close()
@@ -139,9 +150,9 @@ def test_errors_are_raised_in_every_rank(islands):
         "2 ranks were launched as one worker .* but they have no process group",
         "OwnSampler shards the data",
         "w9",
+        "ranks of this island have different parameters",
         "rank 0 is trying to stop the run, but rank 1 is trying to take a step",
         "has left the ranks .* out of sync",
     ]
     for errors in islands.run_ranks(_make_mistakes, (2, None)):
         assert re.search(re.compile(".*\n.*".join(expected), re.DOTALL), "\n".join(errors))
-    assert islands.output().count("ranks of this island have different parameters") == 1

@@ -37,8 +37,14 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
     /// <summary>The maximum number of fingerprints of a run, and of values or sketches in one.</summary>
     public const int MaxCount = 64;
 
-    /// <summary>The relative distance that rounding to 8 bits, or computing on another device, can explain.</summary>
-    private const double Tolerance = 0.05;
+    /// <summary>The relative distance that bfloat16, or computing on another device, can explain. A fine-tuned model is further.</summary>
+    private const double MinTolerance = 0.01;
+
+    /// <summary>The relative distance that rounding to 8 bits can explain.</summary>
+    private const double MaxTolerance = 0.05;
+
+    /// <summary>Weights that were rounded to 8 bits and stored as floats show that only by their equal values.</summary>
+    private const double TolerancePerEqualPair = 0.002;
 
     /// <summary>The relative difference that computing a setting in another precision can explain.</summary>
     private const double SettingTolerance = 1e-6;
@@ -102,7 +108,7 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
         if (Kind == FingerprintKind.FrozenWeights)
         {
             double distance = Norm(Values.Zip(run.Values, (own, theirs) => own - theirs));
-            double tolerance = Tolerance + Math.Max(QuantizationError, run.QuantizationError);
+            double tolerance = Math.Max(ToleranceOfWeights(), run.ToleranceOfWeights());
             return distance <= tolerance * Math.Max(Norm(Values), Norm(run.Values)) ? null : $"its frozen weights ({name})";
         }
 
@@ -127,6 +133,12 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
         if (Values.Length != other.Values.Length)
             return double.PositiveInfinity;
         return Values.Zip(other.Values, Ratio).DefaultIfEmpty(1).Max();
+    }
+
+    private double ToleranceOfWeights()
+    {
+        int equalPairs = Values.CountBy(value => value).Sum(equal => equal.Value * (equal.Value - 1) / 2);
+        return Math.Min(MinTolerance + TolerancePerEqualPair * equalPairs, MaxTolerance) + QuantizationError;
     }
 
     private int CountDifferentSamples(Fingerprint run) => Kind switch

@@ -75,6 +75,35 @@ public sealed class DataFieldTests
         Assert.Equal(differs, new Fingerprint(FingerprintKind.FrozenWeights, "base", weights).DifferenceFrom(received) is not null);
     }
 
+    [Theory]
+    [InlineData("bfloat16", false)]
+    [InlineData("int8", false)]
+    [InlineData("float8", false)]
+    [InlineData("fine-tuned", true)]
+    public void Rounded_weights_are_the_same_base_but_fine_tuned_ones_are_not(string change, bool differs)
+    {
+        int refusals = Enumerable.Range(0, Datasets).Count(seed =>
+        {
+            var random = new Random(seed);
+            float[] weights = [.. Enumerable.Range(0, Fingerprint.MaxCount).Select(_ => Gaussian(random))];
+            float[] changed = [.. weights.Select(weight => change switch
+            {
+                "bfloat16" => Rounded(weight, bits: 8),
+                "int8" => MathF.Round(weight * 127 / 5) * 5 / 127,
+                "float8" => Rounded(weight, bits: 4),
+                _ => weight + 0.02f * Gaussian(random),
+            })];
+            return Of(changed).DifferenceFrom(Of(weights)) is not null;
+        });
+
+        Assert.Equal(differs ? Datasets : 0, refusals);
+
+        static Fingerprint Of(float[] values) => new(FingerprintKind.FrozenWeights, "base", values);
+        static float Gaussian(Random random) => Enumerable.Range(0, 12).Sum(_ => random.NextSingle()) - 6;
+        static float Rounded(float value, int bits) =>
+            MathF.ScaleB(MathF.Round(MathF.ScaleB(value, bits - 1 - MathF.ILogB(value))), MathF.ILogB(value) + 1 - bits);
+    }
+
     private static void AssertVerdict(string change, Func<Random, int, bool, float[]> sampleOf, bool isNumeric)
     {
         int refusals = Enumerable.Range(0, Datasets).Count(seed =>

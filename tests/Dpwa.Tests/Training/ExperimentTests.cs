@@ -306,7 +306,7 @@ public sealed class ExperimentTests
     [Theory]
     [InlineData(1.1f, 1, true)]
     [InlineData(1.1f, 2, false)]
-    [InlineData(1.051f, 1, false)]
+    [InlineData(1.0101f, 1, false)]
     public void Both_sides_reach_the_same_verdict_on_frozen_weights(float other, int training, bool areIncompatible)
     {
         Fingerprint[] first = [new(FingerprintKind.FrozenWeights, "base", [1])];

@@ -17,7 +17,6 @@ from .._adapters.model import ModelParts
 from .._adapters.shards import is_distributed
 from .._native import abi
 from .._native.library import ModelTensor
-from .._native.log import LOGGER
 from .._native.merge import Merge, MergeCore, MergeState
 from .._native.staging import Request
 from .._worker.core import Drawn, WorkerCore
@@ -205,7 +204,7 @@ class IslandCore(TorchCore):
             module.reshard()
 
     def _compare_replicas(self) -> None:
-        """Warns if the ranks have different values of parameters that should be replicated."""
+        """Raises an error if the ranks have different values of parameters that should be replicated."""
         replicated = [
             tensor
             for tensor in self._exchanged.present.values()
@@ -214,9 +213,9 @@ class IslandCore(TorchCore):
         own = _hash([sample_of(tensor) for tensor in replicated[-COMPARED_TENSORS:]])
         hashes = self._island.gather("take a step", own)
         if len(set(hashes)) > 1:
-            LOGGER.warning(
+            raise RuntimeError(
                 "The ranks of this island have different parameters. Only those of rank 0 are "
-                "averaged, so the updates of the other ranks are lost. Wrap the model with "
+                "averaged, so the updates of the other ranks would be lost. Wrap the model with "
                 "DistributedDataParallel or fully_shard, and call the wrapped model."
             )
 
