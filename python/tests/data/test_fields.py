@@ -80,6 +80,21 @@ def test_augmented_fields_are_not_compared_between_versions_of_a_library(monkeyp
 
 
 @pytest.mark.parametrize(
+    "attribute",
+    [{"classes": ["dog", "cat"]}, {"class_to_idx": {"cat": 1, "dog": 0}}],
+    ids=["list", "dict"],
+)
+def test_the_names_of_the_classes_are_compared_in_their_order(attribute):
+    from dpwa._data.content import _class_fields
+
+    (field,) = _class_fields(attribute)
+    (same,), (other,) = (
+        _class_fields({"classes": one}) for one in (["dog", "cat"], ["cat", "dog"])
+    )
+    assert field.samples == same.samples != other.samples
+
+
+@pytest.mark.parametrize(
     ("first", "second"),
     [
         pytest.param([1, 2, 3], torch.tensor([[1, 2, 3]], dtype=torch.int32), id="tokens"),

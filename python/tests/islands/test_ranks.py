@@ -107,6 +107,26 @@ def _read_a_random_stream_and_stop_in_validation(_):
     return first
 
 
+def _unfreeze_a_sharded_layer(_):
+    from torch.distributed.fsdp import fully_shard
+
+    dist.init_process_group("gloo")
+    net = nn.Sequential(nn.Linear(4, 4).requires_grad_(False), nn.Linear(4, 2))
+    fully_shard(net, mesh=dist.device_mesh.init_device_mesh("cpu", (dist.get_world_size(),)))
+    optimizer = torch.optim.SGD(net.parameters(), 0.001)
+    training = dpwa.Training(net, optimizer, 1000)
+    try:
+        for step in range(16):
+            if step == 10:
+                net[0].weight.detach().add_(1)
+            net(torch.ones(4)).sum().backward()
+            optimizer.step()
+    except dpwa.ConfigurationError as error:
+        return str(error)
+    finally:
+        training.close()
+
+
 def _find_rank(variables):
     del os.environ["DPWA_NAME"], os.environ["DPWA_CONFIG"]
     os.environ.update(variables)
@@ -126,6 +146,16 @@ def test_ranks_with_their_own_seeds_read_other_samples_of_a_stream_and_can_stop_
     batches = islands.run_ranks(_read_a_random_stream_and_stop_in_validation, (2, None), (2, None))
 
     assert len({sample for batch in batches for sample in batch}) == 16
+
+
+@pytest.mark.slow
+@needs_fsdp2
+def test_a_parameter_that_is_not_averaged_ends_all_ranks_and_the_whole_weights_are_kept(islands):
+    first, second, *_ = islands.run_ranks(_unfreeze_a_sharded_layer, (2, None), (2, None))
+
+    weights = torch.load(re.search(r"torch.load\('(.*)'\)", first)[1])
+    assert (weights["0.weight"].shape, weights["1.weight"].shape) == ((4, 4), (2, 4))
+    assert "not averaged" in second
 
 
 def test_under_slurm_a_node_is_a_worker(islands):

@@ -26,7 +26,7 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
             return;
         worker.Program.Data = worker.Program.Data with { Order = shuffles ? 1u : 2u };
         float[][] order = [.. Enumerable.Range(0, Compared).Select(position => new float[] { IndexAt(position) })];
-        worker.Program.SetSamples([.. SampleFields.Repeatable(Read(), Read()), new DataField("order", IsNumeric: false, order)]);
+        worker.Program.SetSamples([.. ReadFields(), new DataField("order", IsNumeric: false, order)]);
 
         long IndexAt(int position) => shuffles ? Shuffled(position, seed: 0) : position;
     }
@@ -47,12 +47,28 @@ internal abstract class IndexedSource(long count, int batchSize, bool shuffles) 
 
     protected abstract object? ItemAt(long index);
 
-    private Dictionary<string, SampleFields.Elements>[] Read() =>
-    [
-        .. Enumerable.Range(0, (int)Math.Min(count, Compared)).Select(position =>
+    /// <summary>
+    /// Reads each sample with a seed of its own, because an augmented image may be all that shows another order of the classes. The second
+    /// read goes backwards, which exposes what depends on earlier reads.
+    /// </summary>
+    private DataField[] ReadFields()
+    {
+        using Tensor state = random.get_rng_state();
+        try
         {
-            using IDisposable scope = NewDisposeScope();
-            return SampleFields.Of(ItemAt(Shuffled(position, seed: 0)));
-        }),
-    ];
+            IEnumerable<int> positions = Enumerable.Range(0, (int)Math.Min(count, Compared));
+            return [.. SampleFields.Repeatable([.. positions.Select(Read)], [.. positions.Reverse().Select(Read).Reverse()])];
+        }
+        finally
+        {
+            random.set_rng_state(state);
+        }
+    }
+
+    private Dictionary<string, SampleFields.Elements> Read(int position)
+    {
+        using IDisposable scope = NewDisposeScope();
+        random.manual_seed(position);
+        return SampleFields.Of(ItemAt(Shuffled(position, seed: 0)));
+    }
 }

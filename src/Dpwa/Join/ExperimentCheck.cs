@@ -84,7 +84,8 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     /// <summary>Replaces the fingerprints of the data that the workers divide.</summary>
     public void SetData(IEnumerable<DataField> fields)
     {
-        _data = [.. fields.Select(one => one.ToFingerprint()).OfType<Fingerprint>().Where(one => one.IsComparable).Take(MaxFields)];
+        IEnumerable<Fingerprint?> all = fields.OrderByDescending(one => one.IsEssential).Select(one => one.ToFingerprint());
+        _data = [.. all.OfType<Fingerprint>().Where(one => one.IsComparable).Take(MaxFields)];
         UpdateOwn();
     }
 
@@ -108,6 +109,15 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
             return refusal;
         bool isSuspended = run.IsOrphaned && run.Run.Members.Stop is { Suspends: true };
         return isSuspended ? RefusalBySuspendedRun(run.Run.Origin, "continue from the relay's model") : null;
+    }
+
+    /// <summary>Returns why the loaded checkpoint does not belong on this worker's base model; null if it does, or there is none.</summary>
+    public string? RefusalByCheckpoint()
+    {
+        ExperimentDifferences differences = DifferencesFrom([.. Restored.Where(one => one.Kind == FingerprintKind.FrozenWeights)]);
+        if (!context.Options.Policies.ExperimentCheck || !differences.HasOtherBase(Training))
+            return null;
+        return ExperimentRefusal.Explain("its checkpoint", differences, Training, context.Options);
     }
 
     /// <summary>Returns why this worker must not train in a suspended run that has no workers; null if it may.</summary>
@@ -153,10 +163,18 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     {
         ExperimentDifferences differences = DifferencesFrom(run);
         Warn(differences);
-        if (!isLive && !IsStrict && differences.Describe() is not "")
+        if (run is [] || (!isLive && !IsStrict && differences.Describe() is not ""))
+        {
             _runFingerprints = [];
-        else
-            _runFingerprints = !isLive && differences.HasOtherData ? WithoutData(run) : run;
+            return;
+        }
+
+        // A run of an earlier release lacks some fingerprints. Unlike settings, these do not change when a checkpoint is loaded.
+        IEnumerable<Fingerprint> constant = _program.Where(one => one.Kind == FingerprintKind.FrozenWeights);
+        IEnumerable<Fingerprint> kept = !isLive && differences.HasOtherData ? WithoutData(run) : run;
+        if (!AcceptsOtherData)
+            constant = constant.Concat(_data);
+        _runFingerprints = [.. kept.UnionBy(constant, one => one.Key).Take(Fingerprint.MaxCount)];
     }
 
     /// <summary>Returns the fingerprints that every worker has, whatever its adapter. A larger island has a larger batch.</summary>
@@ -197,10 +215,9 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
         IEnumerable<Fingerprint> fingerprints = _ownFingerprints;
         if (Restored is not [] && DifferencesFrom(WithoutData(Restored)).IsEmpty)
         {
-            // The checkpoint knows the initial settings that loading it has overwritten, and which frozen tensors stay constant.
-            IEnumerable<Fingerprint> settings = fingerprints.Where(one => one.Kind != FingerprintKind.FrozenWeights);
+            // The checkpoint knows the initial settings that loading it has overwritten.
             IEnumerable<Fingerprint> restored = WithoutData(Restored).Where(one => one.IsComparable);
-            fingerprints = _data.Concat(restored).UnionBy(settings, one => one.Key).Take(Fingerprint.MaxCount);
+            fingerprints = _data.Concat(restored).UnionBy(fingerprints, one => one.Key).Take(Fingerprint.MaxCount);
         }
 
         return new Experiment([.. fingerprints], context.Options.Policies.ExperimentCheck, AcceptsOtherData);

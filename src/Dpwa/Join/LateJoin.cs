@@ -89,6 +89,9 @@ internal sealed class LateJoin(
     /// <summary>Takes over the experiment of the run that the probe has found. Returns the reason if that refuses this worker.</summary>
     private string? EnterRunOf(ProbeResult probe)
     {
+        if (handover.Experiment.RefusalByCheckpoint() is { } refusal)
+            return refusal;
+
         // The fingerprints of a loaded checkpoint define the experiment, until those of the run replace them.
         handover.Experiment.Accept(handover.Experiment.Restored, isLive: false);
         if (probe.Found is not { } found)

@@ -7,7 +7,12 @@ namespace Dpwa.Membership;
 internal sealed record DataField(string Name, bool IsNumeric, float[][] Samples)
 {
     /// <summary>Parts of the usual names of fields that only tell where tokens stand. A longer date in a prompt changes them.</summary>
-    private static readonly string[] PositionalNames = ["length", "_len", "num_tokens", "position", "offset", "mask", "token_type"];
+    private static readonly string[] PositionalNames = ["length", "_len", "num_tokens", "position", "offset", "_mask", "token_type"];
+
+    private static readonly string[] EssentialNames = ["label", "target", "class", "order"];
+
+    /// <summary>Whether to prefer this field if a sample, such as the row of a table, has too many.</summary>
+    public bool IsEssential => NameContainsAny(EssentialNames);
 
     /// <summary>Returns the field's fingerprint; null if the field does not tell one sample from another.</summary>
     public Fingerprint? ToFingerprint()
@@ -16,7 +21,7 @@ internal sealed record DataField(string Name, bool IsNumeric, float[][] Samples)
             return null;
         if (IsNumeric && !Samples.All(IsClass))
             return Create(FingerprintKind.Numbers, NumberSketch.Of);
-        if (Array.Exists(PositionalNames, part => Name.Contains(part, StringComparison.OrdinalIgnoreCase)))
+        if (NameContainsAny(PositionalNames))
             return null;
         if (Samples.All(sample => sample.Length <= 1))
             return Create(FingerprintKind.Labels, sample => BitConverter.SingleToUInt32Bits(sample.FirstOrDefault(float.MaxValue)));
@@ -33,6 +38,8 @@ internal sealed record DataField(string Name, bool IsNumeric, float[][] Samples)
 
     /// <summary>Some losses take their classes as floats. Every dtype has the whole numbers up to 256.</summary>
     private static bool IsClass(float[] sample) => sample is [>= -1 and <= 256 and var value] && float.IsInteger(value);
+
+    private bool NameContainsAny(string[] parts) => Array.Exists(parts, part => Name.Contains(part, StringComparison.OrdinalIgnoreCase));
 
     private Fingerprint Create(FingerprintKind kind, Func<float[], ulong> sketch) =>
         new(kind, Name, Values: []) { Sketches = [.. Samples.Select(sketch)] };

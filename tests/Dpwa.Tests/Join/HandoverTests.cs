@@ -122,6 +122,17 @@ public sealed class HandoverTests
         Assert.Contains("its data", Enter(fleet, rank: 2).Error, StringComparison.Ordinal);
     }
 
+    [Fact]
+    public void A_checkpoint_alone_refuses_another_base_model()
+    {
+        using var folder = new TemporaryFolder();
+        using (RelayedFleet earlier = Begun(isLive: true))
+            DpwaCheckpoint.Save(folder["checkpoint"], earlier.Workers[0].Dpwa);
+        using var fleet = new RelayedFleet(2);
+
+        Assert.Matches("from its checkpoint in its frozen weights", Enter(fleet, baseModel: 2, checkpoint: folder["checkpoint"]).Error);
+    }
+
     [Theory]
     [InlineData(true)]
     [InlineData(false)]

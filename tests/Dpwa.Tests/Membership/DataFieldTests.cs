@@ -25,7 +25,7 @@ public sealed class DataFieldTests
             [.. Text(random, 20).Select(token => token % 4 > 0 ? 0 : (token % 7 + (other ? 1 : 0)) % 7)],
         ["other: texts"] = (random, _, other) => [.. Text(random, 100).Skip(other ? 50 : 0).Take(50)],
         ["other: questions after a long prompt"] = (random, _, other) =>
-            [.. Text(new Random(0), 500).Concat(Text(random, 10).Skip(other ? 5 : 0).Take(5)).Select(token => token % 100)],
+            [.. Text(new Random(Datasets), 500).Concat(Text(random, 10).Skip(other ? 5 : 0).Take(5)).Select(token => token % 100)],
     };
 
     private static readonly Dictionary<string, Func<Random, int, bool, float[]>> Numbers = new()

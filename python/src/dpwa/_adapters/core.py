@@ -123,9 +123,8 @@ class TorchCore(WorkerCore):
 
     def require_averaged_parameters(self) -> None:
         """Raises an error if a parameter that is not averaged has changed, or has a gradient."""
-        if self._is_compared:
-            self._exchanged.scan()
-            self._unaveraged.check(steps=self._steps - 1)
+        self._exchanged.scan()
+        self._check_unaveraged("take a step", is_due=True)
 
     def local_averages(self) -> list[torch.Tensor]:
         """Returns this rank's part of each tensor of the moving averages."""
@@ -238,20 +237,36 @@ class TorchCore(WorkerCore):
         self._steps += 1
         self.save_hooks.stepped()
         self._checked.clear()
-        is_pending = self._is_compared and self._unaveraged.is_pending
-        is_check_due = is_pending or is_power_of_two(self._steps)
+        is_check_due = is_power_of_two(self._steps) or self._is_check_pending()
         if is_check_due or self._steps % SCAN_EVERY == 0:
             self._exchanged.scan()
-            if self._is_compared and (is_check_due or self._unaveraged.has_trainable()):
-                self._unaveraged.check(steps=self._steps - 1)
+            self._check_unaveraged("take a step", is_check_due)
+
+    def _is_check_pending(self) -> bool:
+        return self._is_compared and self._unaveraged.is_pending
+
+    def _check_unaveraged(self, purpose: str, is_due: bool) -> None:
+        """Unless a check is due, it reads values only if one is likely to have changed."""
+
+        def find_changed() -> dict[str, tuple[int, ...]]:
+            is_needed = self._is_compared and (is_due or self._unaveraged.has_trainable())
+            return self._unaveraged.find_changed() if is_needed else {}
+
+        changed = self._decide(purpose, find_changed)
+        if changed:
+            self._unaveraged.fail(changed, self._steps - 1, writes=self._is_compared)
+
+    def _decide(self, purpose: str, decide: Callable[[], T]) -> T:
+        """In an island, rank 0 decides for all ranks."""
+        return decide()
 
     def _catch_up_with_model(self, leaving: bool) -> None:
         self._report_load()
         self._exchanged.scan()
         self._warnings.report(Problem.OwnBuffers, self._buffers.changed())
         # A worker that leaves may be in an evaluation, and must still hand its updates over.
-        if self._is_compared and self._steps and not leaving:
-            self._unaveraged.check(self._steps)
+        if self._steps and not leaving:
+            self._check_unaveraged("merge the models", is_due=True)
 
     def _watch_step(self) -> None:
         self._warnings.report(Problem.OwnBuffers, self._buffers.step())

@@ -20,6 +20,7 @@ from .exchanged import ExchangedTensors
 from .model import TorchModel
 from .names import named_parameters
 from .optimizers import memory_of
+from .shards import is_distributed
 from .warnings import listed
 
 # A frozen parameter has not really changed by less than this share of its largest value. Programs
@@ -72,22 +73,16 @@ class UnaveragedWatch:
         self._first = {}
         self.is_pending = True
 
-    def check(self, steps: int) -> None:
-        """Raises a ``ConfigurationError`` if a parameter has changed, or is about to.
-
-        Args:
-            steps: The number of steps that this worker has taken.
-        """
+    def find_changed(self) -> dict[str, tuple[int, ...]]:
+        """Returns the name and the shape of each parameter that has changed, or is about to."""
         self.is_pending = False
         optimized = {memory_of(one): one for one in self._model.optimizers.parameters()}
-        changed = {
-            name: tensor
+        return {
+            name: tuple(tensor.shape)
             for name, tensor in self._find(optimized.values()).items()
             if self._has_changed(name, tensor)
             or (memory_of(tensor) in optimized and _has_gradient(tensor))
         }
-        if changed:
-            self._fail(changed, steps)
 
     def has_trainable(self) -> bool:
         """Returns whether a check is likely to find something. Unlike that, it reads no values."""
@@ -108,7 +103,7 @@ class UnaveragedWatch:
         }
         known = averaged | set(map(memory_of, parameters.values()))
         outside = [one for one in optimized if memory_of(one) not in known]
-        return {**found, **{f"#{index}": one for index, one in enumerate(outside)}}
+        return {**found, **{f"#{id(one)}": one for one in outside}}
 
     def _has_changed(self, name: str, tensor: torch.Tensor) -> bool:
         new = elements_of(tensor)
@@ -123,21 +118,35 @@ class UnaveragedWatch:
         old, new = old.double().nan_to_num(0, 0, 0), new.double().nan_to_num(0, 0, 0)
         return bool((new - old).abs().max() > rounding * old.abs().max())
 
-    def _fail(self, changed: dict[str, torch.Tensor], steps: int) -> NoReturn:
+    def fail(self, changed: dict[str, tuple[int, ...]], steps: int, writes: bool) -> NoReturn:
+        """Saves the trained weights, and raises the error. In an island, all ranks call it.
+
+        Args:
+            changed: The result of :meth:`find_changed`.
+            steps: The number of steps that this worker has taken.
+            writes: Whether this process writes the file.
+        """
         inside = [name for name in changed if not name.startswith("#")]
-        outside = [
-            OUTSIDE.format(shape=tuple(tensor.shape))
-            for name, tensor in changed.items()
-            if name not in inside
-        ]
+        outside = [OUTSIDE.format(shape=changed[name]) for name in changed if name not in inside]
         sentences = [
             "These parameters change in the training, but are not averaged, so each worker would "
             f"end with other values: {listed([*inside, *outside])}.",
             *_remedies(inside, self._frozen, has_outside=bool(outside)),
         ]
         if steps > FEW_STEPS:
-            sentences.append(_try_save({**self._exchanged.present, **changed}))
+            weights = self._gather_weights(inside)
+            if writes:
+                sentences.append(_try_save(weights))
         raise ConfigurationError(" ".join(sentences))
+
+    def _gather_weights(self, changed: Sequence[str]) -> dict[str, torch.Tensor]:
+        # A sample can miss a change, so each trainable parameter counts.
+        names = {*self._exchanged.present, *changed}
+        return {
+            name: (one.full_tensor() if is_distributed(one) else one).detach().cpu()
+            for name, one in self._model.tensors().items()
+            if name in names or one.requires_grad
+        }
 
 
 def _has_gradient(tensor: torch.Tensor) -> bool:
@@ -164,7 +173,7 @@ def _try_save(tensors: dict[str, torch.Tensor]) -> str:
     try:
         descriptor, path = tempfile.mkstemp(prefix="dpwa-weights-", suffix=".pt", dir=os.curdir)
         with open(descriptor, "wb") as file:
-            torch.save({name: one.detach().cpu() for name, one in tensors.items()}, file)
+            torch.save(tensors, file)
     except (OSError, RuntimeError) as error:
         return f"This worker's weights could not be saved: {error}."
     return (

@@ -9,15 +9,15 @@ from __future__ import annotations
 import itertools
 import math
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from torch.utils.data import DataLoader
+from torch.utils.data import DataLoader, Subset
 
 from .._process.randomness import Generators, seed_host
 from .feed import DataMode, Feed
 from .fields import Field, Sample, elements_of, fields_in, tokens
-from .hashes import PRIME_STRIDE, StableHash
+from .hashes import PRIME_STRIDE, StableHash, without_folders
 from .loaders import data_loader_of, length_of, processes_of
 from .orders import HASHED_INDICES, ComputedOrder
 from .samplers import is_length_grouped, layers_of
@@ -26,6 +26,10 @@ from .share import Share
 # The number of samples that the workers compare. If a tenth of the labels differ, they notice that
 # with a probability of 97%.
 COMPARED = 32
+
+# The usual attributes of a dataset.
+CLASS_LIST_NAMES = ("classes", "class_names", "class_to_idx")
+EPOCH_NAMES = ("epoch", "_epoch", "current_epoch", "cur_epoch")
 
 
 class DataHashes:
@@ -79,10 +83,37 @@ def sample_fields(feed: Feed) -> list[Field]:
 
     loader = data_loader_of(feed.loader)
     if _has_own_order(share):
-        return _read_fields(loader, _spread_indices(loader))
-    is_standard = isinstance(share.order, ComputedOrder)
-    indices = (is_standard and _spread_indices(loader)) or _first_indices(loader, share)
-    return [*_read_fields(loader, indices), _order_field(loader, share)]
+        fields = _read_fields(loader, _spread_indices(loader))
+    else:
+        is_standard = isinstance(share.order, ComputedOrder)
+        indices = (is_standard and _spread_indices(loader)) or _first_indices(loader, share)
+        order = [*share.order.first_entries(), *_subset_indices(loader)]
+        fields = [*_read_fields(loader, indices), _list_as_field("order", order)]
+
+    # A script that resumes may already have told its dataset the epoch, which seeds its samples.
+    attributes = _attributes_of_dataset(loader.dataset)
+    epochs = [
+        value for key, value in attributes.items() if key in EPOCH_NAMES and type(value) is int
+    ]
+    if any(epochs):
+        fields = [field.only_with(epochs) for field in fields]
+    return [*_class_fields(attributes), *fields]
+
+
+def _attributes_of_dataset(dataset: object) -> dict[str, Any]:
+    while isinstance(dataset, Subset):
+        dataset = dataset.dataset
+    return getattr(dataset, "__dict__", {})
+
+
+def _class_fields(attributes: dict[str, Any]) -> Iterator[Field]:
+    """Yields the dataset's names of its classes, which show their order even if no sample does."""
+    for key in CLASS_LIST_NAMES:
+        names = attributes.get(key)
+        if isinstance(names, dict) and all(isinstance(one, int) for one in names.values()):
+            names = sorted(names, key=names.__getitem__)
+        if isinstance(names, (list, tuple)) and all(isinstance(one, str) for one in names):
+            yield _list_as_field(key, [without_folders(one) for one in names])
 
 
 def _hash_order(feed: Feed) -> int:
@@ -109,12 +140,11 @@ def _has_own_order(share: Share) -> bool:
     return is_grouped or share.order.hash() != share.order.hash()
 
 
-def _order_field(loader: DataLoader, share: Share) -> Field:
-    """Returns the order as a field, with a hash of a part of it in place of each sample."""
-    entries = [*share.order.first_entries(), *_subset_indices(loader)]
+def _list_as_field(name: str, entries: Sequence[object]) -> Field:
+    """Returns a field that has the hash of a part of the list in place of each sample."""
     length = max(1, math.ceil(len(entries) / COMPARED))
     parts = [entries[start : start + length] for start in range(0, len(entries), length)]
-    return Field("order", [tokens([zlib.crc32(repr(part).encode())]) for part in parts])
+    return Field(name, [tokens([zlib.crc32(repr(part).encode())]) for part in parts])
 
 
 def _spread_indices(loader: DataLoader) -> list[Any]:

@@ -59,18 +59,27 @@ class Field(NamedTuple):
 
     name: str
     samples: list[Elements]
+    is_random: bool = False  #: whether it depends on the seed
 
     @property
     def is_numeric(self) -> bool:
         return any(one.is_numeric for one in self.samples)
 
-    def as_random(self, *conditions: object) -> Field:
-        """Renames a field that depends on the seed, so that only similar workers compare it."""
+    @property
+    def is_label(self) -> bool:
+        size = ctypes.sizeof(ctypes.c_float)
+        return not self.is_numeric and all(len(one.values) <= size for one in self.samples)
+
+    def only_with(self, *conditions: object) -> Field:
+        """Renames the field, so that only workers with the same conditions compare it."""
+        return self._replace(name=f"{self.name} #{zlib.crc32(repr(conditions).encode()):08x}")
+
+    def as_random(self) -> Field:
+        """Marks a field that depends on the seed, and so on the libraries that draw from it."""
         modules = [sys.modules.get(name) for name in AUGMENTING_LIBRARIES]
-        versions = [str(getattr(one, "__version__", "")).partition("+")[0] for one in modules]
+        versions = [str(getattr(one, "__version__", "")).split(".")[:2] for one in modules]
         dtypes = sorted({one.dtype for one in self.samples})
-        digest = zlib.crc32(repr([versions, dtypes, platform.machine(), conditions]).encode())
-        return self._replace(name=f"{self.name} #{digest:08x}")
+        return self.only_with(versions, dtypes, platform.machine())._replace(is_random=True)
 
     def to_native(self) -> abi.Field:
         values = array.array("f", b"".join(one.values for one in self.samples))

@@ -99,13 +99,16 @@ class StreamOrder(Order):
         return stable_hash(first.hashes, second.hashes, must_vary=True)
 
     def repeatable_fields(self) -> list[Field]:
-        """Returns those fields themselves. Any measurement among them may depend on the seed."""
+        """Returns those fields themselves.
+
+        Both reads have the same seed, so anything but a label may be augmented. A loader process
+        draws other numbers from that seed.
+        """
         first, second = (fields_in(read.samples) for read in self._two_reads)
-        return [
-            field.as_random(self._loader_processes) if field.is_numeric else field
-            for field in first
-            if field in second
-        ]
+        fields = [field for field in first if field in second]
+        if self._loader_processes:
+            fields = [one if one.is_label else one.only_with("processes") for one in fields]
+        return [field.as_random() if field.is_numeric else field for field in fields]
 
     @property
     def content(self) -> StableHash:

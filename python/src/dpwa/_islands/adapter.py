@@ -90,6 +90,10 @@ class IslandCore(TorchCore):
             self._compare_replicas()
         return super().step(loss, consumed, counted, tokens)
 
+    def require_averaged_parameters(self) -> None:
+        self._reshard()
+        super().require_averaged_parameters()
+
     def save_state(self) -> str:
         """Returns the state as of the last exchange, so any rank can write a checkpoint alone."""
         return self._engine_state
@@ -132,6 +136,12 @@ class IslandCore(TorchCore):
 
     def _has_peers(self) -> bool:
         return self._island.rank == 0 and super()._has_peers()
+
+    def _is_check_pending(self) -> bool:
+        return False  # only rank 0 would know of it
+
+    def _decide(self, purpose: str, decide: Callable[[], T]) -> T:
+        return self._island.lead(purpose, decide)
 
     def _open(self, tensors: Sequence[ModelTensor], options: WorkerOptions) -> Selection:
         # The ranks compare their purposes, so the hash makes ranks with different models fail.
@@ -204,7 +214,7 @@ class IslandCore(TorchCore):
             module.reshard()
 
     def _compare_replicas(self) -> None:
-        """Raises an error if the ranks have different values of parameters that should be replicated."""
+        """Raises an error if the ranks differ in parameters that should be replicated."""
         replicated = [
             tensor
             for tensor in self._exchanged.present.values()

@@ -70,7 +70,10 @@ class ConsistencyChecks:
                 *fingerprints.of_frozen_models(frozen_models, engine.net),
             ]
         )
-        engine.set_samples([field.to_native() for field in sample_fields(self._feed)])
+        # Augmentations may change with the progress, as YOLO's mosaic ends before the last epochs.
+        is_resumed = recipe.steps_done > 0 or any(map(fingerprints.has_trained, recipe.optimizers))
+        fields = [one for one in sample_fields(self._feed) if not (is_resumed and one.is_random)]
+        engine.set_samples([field.to_native() for field in fields])
 
     def begin(self) -> None:
         """Publishes the hashes that depend on the plan. Call it before the first step."""

@@ -42,13 +42,13 @@ def of_optimizers(
     only in a fresh optimizer.
     """
     groups = [group for one in optimizers for group in one.param_groups]
-    has_trained = any(map(_has_trained, optimizers))
+    is_trained = any(map(has_trained, optimizers))
     for key, (kind, name) in SETTINGS.items():
         defaults = [getattr(one, "defaults", {}).get(key) for one in optimizers]
         by_group = [group.get(f"initial_{key}", group.get(key)) for group in groups]
         if _are_initial_settings(key, defaults, by_group):
             yield _create(kind, name, _distinct_numbers(defaults))
-        if not (has_trained or is_resumed):
+        if not (is_trained or is_resumed):
             yield _create(kind, f"{name} by group", _distinct_numbers(by_group))
 
 
@@ -101,7 +101,7 @@ def of_batch(feed: Feed) -> abi.Fingerprint:
     return _create(abi.BATCH, "batch", [batch_size * accumulation, accumulation])
 
 
-def _has_trained(optimizer: torch.optim.Optimizer) -> bool:
+def has_trained(optimizer: torch.optim.Optimizer) -> bool:
     if optimizer in stepped_optimizers or optimizer.param_groups[0].get(KEY):
         return True
     # Adagrad creates its state in advance, with a step count of 0.
