@@ -81,7 +81,7 @@ public sealed class UserKeyTests : IDisposable
     public void Without_a_home_the_processes_of_a_machine_share_a_temporary_key(string home)
     {
         home = home is "" ? "" : _home[home];
-        UserKey key = UserKey.Load(variable: null, home, _temporary.Location);
+        var key = UserKey.Load(variable: null, home, _temporary.Location);
         Assert.Equal(Signature(key), Signature(UserKey.Load(variable: null, home, _temporary.Location)));
         Assert.Contains($"Give all workers the same {UserKey.Variable}", Remedy(key), StringComparison.Ordinal);
     }
