@@ -4,7 +4,8 @@
 x-worker: &worker
   image: my-training:1
   # The workers share a home, in which the first one creates their key.
-  volumes: [./dpwa.yaml:/app/dpwa.yaml:ro, ./models:/models, home:/root]
+  environment: { HOME: /home/dpwa }
+  volumes: [./dpwa.yaml:/app/dpwa.yaml:ro, ./models:/models, home:/home/dpwa]
 
 services:
   w1: *worker

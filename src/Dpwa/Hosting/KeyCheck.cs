@@ -25,7 +25,7 @@ internal sealed class KeyCheck(RpcEndpoint endpoint, Heartbeats heartbeats)
     /// <summary>The reason why this worker must not go on, or null.</summary>
     public string? Refusal { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
-    /// <summary>At the first step, checks the peers in the background unless a join has. Without a join, nobody waits for them.</summary>
+    /// <summary>At the first step, checks the peers in the background unless a join has. No step waits for that.</summary>
     public void BeginStep()
     {
         if (_hasStepped)
@@ -39,9 +39,10 @@ internal sealed class KeyCheck(RpcEndpoint endpoint, Heartbeats heartbeats)
 
     /// <summary>Returns the reason why this worker must not train; null if it may.</summary>
     /// <param name="attempts">How the first attempts to reach the peers have ended.</param>
-    public async ValueTask<string?> JudgeAsync(IEnumerable<(WorkerAddress? Peer, Failure Failure)> attempts)
+    public async ValueTask<string?> JudgeAsync((WorkerAddress? Peer, Failure Failure)[] attempts)
     {
-        _hasJudged = true;
+        // A peer that is busy with its own start may need longer for the handshake, and is then tried again at the first step.
+        _hasJudged = attempts.All(attempt => attempt.Failure.Kind != FailureKind.TimedOut);
         bool isOpen = Refusal is null && !_hasStepped && !endpoint.Options.HasToken;
         if (isOpen && attempts.FirstOrDefault(attempt => HasOtherKey(attempt.Failure)) is ({ } stranger, Failure failure))
             await AwaitOwnRunAsync(stranger, failure).ConfigureAwait(false);

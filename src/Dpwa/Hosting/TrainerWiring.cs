@@ -48,7 +48,7 @@ internal sealed class TrainerWiring(WorkerParts worker)
     }
 
     private ValueTask<string?> CheckKeysAsync(ProbedPeer[] peers) =>
-        worker.Keys.JudgeAsync(peers.Select(peer => (_parts.Context.Peers.Find(peer.Id), peer.Pong.Failure)));
+        worker.Keys.JudgeAsync([.. peers.Select(peer => (_parts.Context.Peers.Find(peer.Id), peer.Pong.Failure))]);
 
     private LateJoin CreateJoin(MethodJoin? method, string? saver)
     {

@@ -1,3 +1,5 @@
+using System.Net;
+using System.Net.Sockets;
 using Dpwa.Hosting;
 using Dpwa.Monitoring;
 using Dpwa.Tests.Support;
@@ -45,6 +47,24 @@ public class KeyCheckTests
     }
 
     [Fact]
+    public async Task A_peer_that_was_too_slow_for_the_join_is_checked_at_the_first_step()
+    {
+        int port = FreePorts.FindRange(IPAddress.Loopback, 1);
+        await using DpwaConnection newcomer = Start("w2", Identities.OtherKey, timeout: TimeSpan.FromSeconds(5));
+        newcomer.AddPeer(new WorkerAddress("w1", Here, port));
+        using (var silent = new TcpListener(IPAddress.Loopback, port))
+        {
+            silent.Start();
+            Assert.False(newcomer.Bootstrap(_model, TimeSpan.FromSeconds(1), TestContext.Current.CancellationToken).HasModel);
+        }
+
+        await using DpwaConnection first = Start("w1", Identities.Key, port: port);
+        Exception? error = null;
+        await Eventually.Is(() => (error = Record.Exception(() => Step(newcomer))) is not null, "the newcomer fails");
+        Assert.Contains("has another key", Assert.IsType<DpwaConfigurationException>(error).Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task An_incoming_connection_does_not_end_a_worker_that_has_taken_no_step()
     {
         await using DpwaConnection first = Start("w1", Identities.Key);
@@ -81,9 +101,9 @@ public class KeyCheckTests
         Assert.Contains("has another key", Assert.Throws<DpwaConfigurationException>(() => Join(worker)).Message, StringComparison.Ordinal);
     }
 
-    private static DpwaConnection Start(string name, string key, RecordingLogs? logs = null)
+    private static DpwaConnection Start(string name, string key, RecordingLogs? logs = null, int port = 0, TimeSpan? timeout = null)
     {
-        var options = new DpwaOptions { Workers = [new WorkerAddress(name, Here, 0)], Timeout = TimeSpan.FromSeconds(20) };
+        var options = new DpwaOptions { Workers = [new WorkerAddress(name, Here, port)], Timeout = timeout ?? TimeSpan.FromSeconds(20) };
         options = options with { LoggerFactory = logs ?? new RecordingLogs() };
         return new DpwaConnection(new Worker(name, options, new SocketHost(options, Identities.OfUser(name, key))), parameters: null);
     }

@@ -116,6 +116,19 @@ internal sealed class WorkerIdentity
         }
     }
 
+    /// <summary>Creates the certificate now, so that the first peer does not time out while a busy machine loads its libraries.</summary>
+    public void Prepare()
+    {
+        try
+        {
+            _ = _minted?.Value;
+        }
+        catch (DpwaConfigurationException)
+        {
+            // All peers may be on this machine. Otherwise, ForTls reports it.
+        }
+    }
+
     /// <summary>Frees an identity that was only checked. Windows keeps its private key in a file until then.</summary>
     public void Discard()
     {

@@ -53,6 +53,8 @@ internal sealed class SocketHost(DpwaOptions options, WorkerIdentity? identity, 
             _aborted.WaitUntilFew();
         });
         _listeners.Add(listener);
+        if (listener.EndPoints.OfType<IPEndPoint>().Any(end => !IPAddress.IsLoopback(end.Address)))
+            identity?.Prepare();
         return listener.EndPoints;
     }
 
