@@ -12,6 +12,7 @@ import torch
 from torch import nn
 
 import dpwa
+from tests.support import devices
 from tests.support.paths import PROGRAMS
 from tests.support.programs import lora
 from tests.support.skips import needs, needs_pytorch_2_6
@@ -198,11 +199,11 @@ class TestCommonStart:
 
 @pytest.fixture
 def start_worker(tmp_path, exit_stack):
-    def start_worker(name, python):
-        variables = {"DPWA_NAME": name, "DPWA_CONFIG": "dpwa.yaml"}
+    def start_worker(name, python, program="mixed_versions.py", **variables):
+        variables.update(DPWA_NAME=name, DPWA_CONFIG="dpwa.yaml")
         with (tmp_path / f"output-{name}").open("w") as output:
             process = subprocess.Popen(
-                [python, PROGRAMS / "mixed_versions.py"],
+                [python, PROGRAMS / program],
                 cwd=tmp_path,
                 env=os.environ | variables,
                 stdout=output,
@@ -212,6 +213,27 @@ def start_worker(tmp_path, exit_stack):
         return process
 
     return start_worker
+
+
+def assert_both_train(workers, folder):
+    # If one is refused, the other waits for it forever.
+    until(lambda: any(one.poll() for one in workers) or all(one.poll() == 0 for one in workers))
+
+    output = "".join(path.read_text() for path in folder.glob("output-*"))
+    results = [json.loads(path.read_text()) for path in folder.glob("result-*")]
+    assert results == [[True, True]] * 2, output
+    assert "differs" not in output
+
+
+@pytest.mark.gpu
+@pytest.mark.skipif(devices.NAME == "cpu", reason="needs a GPU")
+def test_a_worker_on_a_gpu_and_one_on_the_cpu_train_one_model(outages, start_worker, tmp_path):
+    outages.relay(tmp_path, keeps=False)
+    workers = [
+        start_worker(name, sys.executable, "mixed_devices.py", DPWA_TEST_DEVICE=device)
+        for name, device in [("w1", devices.NAME), ("w2", "cpu")]
+    ]
+    assert_both_train(workers, tmp_path)
 
 
 @pytest.mark.skipif(
@@ -225,11 +247,4 @@ class TestMixedVersions:
         base.save_pretrained(tmp_path / "base")
         outages.relay(tmp_path, keeps=False)
         workers = [start_worker("w1", sys.executable), start_worker("w2", OTHER_PYTHON)]
-
-        # If one is refused, the other waits for it forever.
-        until(lambda: any(one.poll() for one in workers) or all(one.poll() == 0 for one in workers))
-
-        output = "".join(path.read_text() for path in tmp_path.glob("output-*"))
-        results = [json.loads(path.read_text()) for path in tmp_path.glob("result-*")]
-        assert results == [[True, True]] * 2, output
-        assert "differs" not in output
+        assert_both_train(workers, tmp_path)
