@@ -1,5 +1,4 @@
 using System.Runtime.InteropServices;
-using Dpwa.Membership;
 using Dpwa.StateTransfer;
 
 namespace Dpwa.Native;

@@ -1,5 +1,4 @@
 using Dpwa.Cli.Join;
-using Dpwa.Cli.Run.Processes;
 using Dpwa.Cli.Run.Workers;
 using Dpwa.Hosting;
 using Dpwa.Monitoring;

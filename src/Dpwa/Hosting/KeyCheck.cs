@@ -1,4 +1,5 @@
 using Dpwa.Membership;
+using Dpwa.Training;
 using Dpwa.Transport;
 using Dpwa.Transport.Rpc;
 
@@ -25,13 +26,16 @@ internal sealed class KeyCheck(RpcEndpoint endpoint, Heartbeats heartbeats)
     /// <summary>The reason why this worker must not go on, or null.</summary>
     public string? Refusal { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
+    /// <summary>A later training of a program belongs to the run that was there first.</summary>
+    private bool IsExempt => endpoint.Options.HasToken || heartbeats.Id.Number > 1;
+
     /// <summary>At the first step, checks the peers in the background unless a join has. No step waits for that.</summary>
     public void BeginStep()
     {
         if (_hasStepped)
             return;
         _hasStepped = true;
-        if (_hasJudged || !endpoint.Host.Authenticates || endpoint.Options.HasToken)
+        if (_hasJudged || !endpoint.Host.Authenticates || IsExempt)
             return;
         foreach (WorkerAddress peer in endpoint.Peers.Ids.SelectMany(endpoint.Peers.AddressesOf).Take(MaxPeers))
             endpoint.Host.Run(() => TryAsync(peer));
@@ -43,7 +47,7 @@ internal sealed class KeyCheck(RpcEndpoint endpoint, Heartbeats heartbeats)
     {
         // A peer that is busy with its own start may need longer for the handshake, and is then tried again at the first step.
         _hasJudged = attempts.All(attempt => attempt.Failure.Kind != FailureKind.TimedOut);
-        bool isOpen = Refusal is null && !_hasStepped && !endpoint.Options.HasToken;
+        bool isOpen = Refusal is null && !_hasStepped && !IsExempt;
         if (isOpen && attempts.FirstOrDefault(attempt => HasOtherKey(attempt.Failure)) is ({ } stranger, Failure failure))
             await AwaitOwnRunAsync(stranger, failure).ConfigureAwait(false);
         return Refusal;
@@ -89,6 +93,11 @@ internal sealed class KeyCheck(RpcEndpoint endpoint, Heartbeats heartbeats)
         string? here = endpoint.Peers.Find(endpoint.Id)?.Host;
         bool IsHere(WorkerAddress? worker) => string.Equals(worker?.Host, here, StringComparison.OrdinalIgnoreCase);
         IEnumerable<ulong> met = endpoint.Peers.Ids.Where(id => endpoint.Peers.Record(id) is { Incarnation: not 0 });
-        return met.Any(id => IsHere(stranger) || !IsHere(endpoint.Peers.Find(id))) || heartbeats.View.Live.Any(peer => peer.HasStepped);
+        if (met.Any(id => IsHere(stranger) || !IsHere(endpoint.Peers.Find(id))))
+            return true;
+
+        // Workers that do not join take their first steps at once, so only those of an earlier start show that the run is under way.
+        var own = new Arrival(endpoint.Incarnation, heartbeats.Rank, endpoint.Name);
+        return heartbeats.View.Live.Any(peer => peer.HasStepped && !(_hasStepped && own.IsTogetherWith(Arrival.Of(peer))));
     }
 }

@@ -14,7 +14,7 @@ public sealed class FrontDoorTests : IDisposable
     [
         "StepInput", "ScalingMode", "Slope", "StepReport",
         "PlanRequest", "DataKind", "LengthUnit", "DrawnBatch",
-        "Fingerprint", "FingerprintKind", "DataHashes", "StableHash", "ProgramPart",
+        "Fingerprint", "FingerprintKind", "DataField", "DataHashes", "StableHash", "ProgramPart",
         "ListedTensor", "TensorKind", "PlanLength",
     ];
 

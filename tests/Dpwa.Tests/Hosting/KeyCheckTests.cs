@@ -101,6 +101,20 @@ public class KeyCheckTests
         Assert.Contains("has another key", Assert.Throws<DpwaConfigurationException>(() => Join(worker)).Message, StringComparison.Ordinal);
     }
 
+    [Fact]
+    public async Task Workers_of_one_machine_that_join_nobody_do_not_excuse_each_other_by_their_steps()
+    {
+        await using DpwaConnection otherMachine = Start("w3", Identities.OtherKey);
+        await using DpwaConnection neighbor = Start("w2", Identities.Key);
+        await using DpwaConnection worker = Start("w1", Identities.Key);
+        Introduce(worker, neighbor, Here);
+        worker.AddPeer(AddressOf(otherMachine, There));
+
+        Exception? error = null;
+        await Eventually.Is(() => (error = Record.Exception(() => Array.ForEach([neighbor, worker], Step))) is not null, "w1 fails");
+        Assert.Contains("has another key", Assert.IsType<DpwaConfigurationException>(error).Message, StringComparison.Ordinal);
+    }
+
     private static DpwaConnection Start(string name, string key, RecordingLogs? logs = null, int port = 0, TimeSpan? timeout = null)
     {
         var options = new DpwaOptions { Workers = [new WorkerAddress(name, Here, port)], Timeout = timeout ?? TimeSpan.FromSeconds(20) };
