@@ -30,7 +30,7 @@ public sealed class FingerprintTests
         {
             Dictionary<string, SampleFields.Elements>[] samples =
                 [.. Enumerable.Range(0, 32).Select(number => SampleFields.Of(new { Text = string.Format(null, template, number) }))];
-            return [.. SampleFields.Repeatable(samples, samples).Select(field => field.ToFingerprint()!)];
+            return [.. DataField.FingerprintsOf([.. SampleFields.Repeatable(samples, samples)])];
         }
     }
 

@@ -66,6 +66,18 @@ def test_the_adapter_compares_the_base_in_any_dtype(dtype):
     )
 
 
+@pytest.mark.parametrize("tuned", [range(215, 225), range(1, 225, 7)], ids=["top", "queries"])
+def test_a_base_of_which_only_some_layers_are_fine_tuned_is_refused(tuned):
+    def deep(changed):
+        torch.manual_seed(0)
+        base = nn.Sequential(*(nn.Linear(16, 16) for _ in range(225))).requires_grad_(False)
+        for index in changed:
+            base[index].weight.mul_(1.1)
+        return nn.ModuleDict({"base": base, "head": nn.Linear(16, 1)})
+
+    assert "its frozen weights" in is_admitted(deep([]), deep(tuned))
+
+
 @pytest.mark.qlora
 @needs_bitsandbytes
 @pytest.mark.parametrize(

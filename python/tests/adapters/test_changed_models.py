@@ -143,6 +143,15 @@ def test_a_worker_may_change_what_it_need_not_share(mine, connect):
     assert head.weight[0, 0] == 6
 
 
+def test_a_frozen_embedding_may_shorten_its_rows(mine):
+    mine["words"] = nn.Embedding.from_pretrained(torch.full((4, 4), 5.0), max_norm=1)
+    with with_absent_peer(mine) as worker:
+        for row in range(4):
+            worker.step(0)
+            mine["words"](torch.tensor(row))
+    assert mine["words"].weight.max() < 1
+
+
 def test_a_pruned_layer_is_still_averaged_under_its_old_name(mine, theirs):
     with Pair(mine, theirs) as pair:
         prune.identity(mine["head"], "weight")

@@ -3,11 +3,12 @@
 import os
 import random
 import types
+import uuid
 
 import numpy
 import pytest
 import torch
-from torch.utils.data import DataLoader, Dataset
+from torch.utils.data import DataLoader, Dataset, Subset
 
 from tests.support.skips import needs_pytorch_2_6
 
@@ -38,9 +39,9 @@ class Photos(Dataset):
 
 def read(dataset, **options):
     # Debian's older PyTorch cannot import this, and skips these tests.
-    from dpwa._data.content import _read_fields
+    from dpwa._data.sampling import read_fields
 
-    fields = _read_fields(DataLoader(dataset, **options), list(range(32)))
+    fields = read_fields(DataLoader(dataset, **options), list(range(32)))
     return {field.name.partition(" #")[0]: field for field in fields}
 
 
@@ -71,6 +72,50 @@ def test_the_seed_of_a_worker_and_its_loader_processes_change_no_field():
     assert torch.equal(torch.get_rng_state(), state)
 
 
+class Folders(Dataset):
+    """Has equally large classes with the same file names, and a generator that Dpwa cannot seed."""
+
+    def __init__(self, root, classes):
+        self.items = [
+            (f"{root}/{name}/{number}.png", label)
+            for label, name in enumerate(classes)
+            for number in range(20)
+        ]
+        self.cache = [None] * len(self.items)
+
+    def __len__(self):
+        return len(self.items)
+
+    def __getitem__(self, index):
+        return torch.tensor(list(os.urandom(4))) / 255, self.items[index][1]
+
+
+@pytest.mark.parametrize("wrap", [lambda one: one, lambda one: Subset(one, range(39, -1, -1))])
+def test_the_list_of_the_files_shows_another_order_that_an_augmentation_hides(wrap):
+    first = read(wrap(Folders("/data", ["cat", "dog"])))
+    assert read(wrap(Folders("/mnt/other/place", ["cat", "dog"]))) == first
+    swapped = read(wrap(Folders("/data", ["dog", "cat"])))
+    assert [name for name in first if first[name] != swapped[name]] == ["order of dataset.items"]
+
+
+def test_a_dataset_that_only_reads_batches_is_compared():
+    class Batches(Dataset):
+        def __len__(self):
+            return 100
+
+        def __getitems__(self, indices):
+            return [{"label": index} for index in indices]
+
+    assert read(Batches()).keys() == {"label"}
+
+
+def test_a_segmentation_mask_is_a_measurement_and_a_uuid_is_no_field():
+    sample = {"mask": torch.ones(300, 300, dtype=torch.int64), "id": str(uuid.uuid4())}
+    assert {name: is_numeric for name, (is_numeric, _) in elements(sample).items()} == {
+        "mask": True
+    }
+
+
 def test_augmented_fields_are_not_compared_between_versions_of_a_library(monkeypatch):
     first = read(Photos())
     monkeypatch.setattr(numpy, "__version__", "99")
@@ -85,11 +130,11 @@ def test_augmented_fields_are_not_compared_between_versions_of_a_library(monkeyp
     ids=["list", "dict"],
 )
 def test_the_names_of_the_classes_are_compared_in_their_order(attribute):
-    from dpwa._data.content import _class_fields
+    from dpwa._data.attributes import class_fields
 
-    (field,) = _class_fields(attribute)
+    (field,) = class_fields(types.SimpleNamespace(**attribute))
     (same,), (other,) = (
-        _class_fields({"classes": one}) for one in (["dog", "cat"], ["cat", "dog"])
+        class_fields(types.SimpleNamespace(classes=one)) for one in (["dog", "cat"], ["cat", "dog"])
     )
     assert field.samples == same.samples != other.samples
 

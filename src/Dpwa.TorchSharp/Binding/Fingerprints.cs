@@ -9,7 +9,7 @@ namespace Dpwa.TorchSharp.Binding;
 /// <summary>Samples the optimizer and the frozen weights, so that the engine can tell one experiment from another.</summary>
 internal static class Fingerprints
 {
-    private const int Matrices = 8;
+    private const int Matrices = 16;
 
     public static IEnumerable<Fingerprint> Of(params OptimizerHelper[] optimizers)
     {
@@ -36,7 +36,15 @@ internal static class Fingerprints
                 && matrix.is_floating_point() && matrix.device_type != DeviceType.META)
             .ToLookup(one => names.Contains(one.name), one => Of(one.name, one.parameter));
         Fingerprint[] frozen = [.. all[false].Where(one => !all[true].Any(trained => trained.Values.SequenceEqual(one.Values)))];
-        return [.. frozen.Chunk(1 + frozen.Length / Matrices).Select(chunk => chunk[0])];
+        int count = Math.Min(frozen.Length, Matrices);
+        return [.. Enumerable.Range(0, count).Select(part => frozen[IndexIn(part, count, frozen.Length)])];
+    }
+
+    /// <summary>Picks one matrix of each part. A fixed stride could always meet the same kind of layer, or miss the top layers.</summary>
+    private static int IndexIn(int part, int parts, int matrices)
+    {
+        int start = part * matrices / parts, end = (part + 1) * matrices / parts;
+        return part == parts - 1 ? end - 1 : start + part * part % (end - start);
     }
 
     private static Fingerprint Of(string name, Tensor matrix)

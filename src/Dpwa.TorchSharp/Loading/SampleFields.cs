@@ -55,12 +55,14 @@ internal static partial class SampleFields
             return null;
         using DisposeScope scope = NewDisposeScope();
         Tensor flat = tensor.detach().reshape(-1);
-        bool isImage = tensor.dtype is ScalarType.Byte or ScalarType.Bool && tensor.squeeze().Dimensions > 1;
-        if (!tensor.is_floating_point() && !isImage)
+        if (!tensor.is_floating_point() && !IsImageOrMask(tensor))
             return Tokens(flat.slice(0, 0, MaxElements, 1).cpu().to(ScalarType.Int64).contiguous().data<long>());
         long stride = 1 + tensor.NumberOfElements / (MaxElements + 1);
         return Numbers(flat.slice(0, 0, tensor.NumberOfElements, stride).cpu().to(ScalarType.Float32).contiguous().data<float>());
     }
+
+    private static bool IsImageOrMask(Tensor integers) =>
+        integers.NumberOfElements > 0 && integers.squeeze().Dimensions > 1 && integers.max().ToInt64() <= byte.MaxValue;
 
     private static Elements Tokens(IEnumerable<long> tokens) =>
         new(AreNumeric: false, [.. tokens.Take(MaxElements).Select(token => (float)(token % TokenRange))]);

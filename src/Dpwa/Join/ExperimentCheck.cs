@@ -84,8 +84,7 @@ internal sealed class ExperimentCheck(WorkerContext context, Heartbeats heartbea
     /// <summary>Replaces the fingerprints of the data that the workers divide.</summary>
     public void SetData(IEnumerable<DataField> fields)
     {
-        IEnumerable<Fingerprint?> all = fields.OrderByDescending(one => one.IsEssential).Select(one => one.ToFingerprint());
-        _data = [.. all.OfType<Fingerprint>().Where(one => one.IsComparable).Take(MaxFields)];
+        _data = [.. DataField.FingerprintsOf([.. fields]).Where(one => one.IsComparable).Take(MaxFields)];
         UpdateOwn();
     }
 

@@ -21,7 +21,7 @@ internal enum FingerprintKind
 
     WeightDecay,
 
-    /// <summary>A field of the data that is one class or word in each sample.</summary>
+    /// <summary>A field of the data that is a class, a word or a few tags in each sample.</summary>
     Labels,
 
     /// <summary>A field of the data that is a sequence of tokens; see <see cref="TokenSketch"/>.</summary>

@@ -43,12 +43,17 @@ internal sealed class TokenSketch
     /// <summary>Returns the sketch of a sample.</summary>
     public ulong Of(float[] sample)
     {
-        ulong[] shingles = NGrams([.. WithoutPassages(sample).Where(token => !_commonTokens.Contains(token))], ShingleLength);
+        ulong[] shingles = NGrams(WithoutTemplate(sample), ShingleLength);
         ulong sketch = 0;
         for (ulong hash = 0; hash < Hashes; hash++)
             sketch = (sketch << 8) | (byte)shingles.Min(shingle => SplitMix64.Mix(shingle + hash));
         return sketch;
     }
+
+    /// <summary>Returns a hash that changes with any token outside the template.</summary>
+    public ulong HashOf(float[] sample) => XxHash3.HashToUInt64(MemoryMarshal.AsBytes(WithoutTemplate(sample).AsSpan()));
+
+    private float[] WithoutTemplate(float[] sample) => [.. WithoutPassages(sample).Where(token => !_commonTokens.Contains(token))];
 
     private IEnumerable<float> WithoutPassages(float[] sample)
     {

@@ -38,7 +38,7 @@ internal sealed record Wording
         DdpRanks = "ddp_ranks",
         ScaleLearningRate = "scale_lr",
         CausesOfOtherData = "classes or files in the order of os.listdir(), glob() or a set (sort them), a split or shuffle without a "
-            + "seed, different files, or packing with another num_proc",
+            + "seed, different files, packing with another num_proc, or a stream with another num_workers",
         AdviceOnDataSize = ". Compare the files of both machines, since one may be missing or damaged. If the program packs text, also "
             + "use the same num_proc and a fixed date in the chat template",
         AdviceOnEmptyModel = "",

@@ -50,15 +50,56 @@ public sealed class DataFieldTests
     public void Only_other_samples_make_other_numbers(string change) => AssertVerdict(change, Numbers[change], isNumeric: true);
 
     [Theory]
-    [InlineData("length")]
-    [InlineData("prompt_len")]
-    [InlineData("position_ids")]
-    public void A_field_that_a_longer_date_shifts_is_not_compared(string name) =>
-        Assert.Null(new DataField(name, IsNumeric: false, [[10], [12]]).ToFingerprint());
+    [InlineData("length", "length")]
+    [InlineData("[1]", "length")]
+    [InlineData("position_ids", "positions")]
+    [InlineData("[2]", "mask")]
+    [InlineData("weights", "mask of floats")]
+    public void A_field_that_a_longer_date_shifts_makes_no_other_data(string name, string kind)
+    {
+        Assert.True(new ExperimentDifferences(Read(dateLength: 3), Read(dateLength: 4)).IsEmpty);
+
+        Fingerprint[] Read(int dateLength)
+        {
+            var random = new Random(1);
+            float[][] texts = [.. Enumerable.Range(0, 32).Select(_ => Repeat(7, dateLength).Concat(Text(random, 30)).Take(32).ToArray())];
+            float[][] shifted = [.. Enumerable.Range(0, 32).Select(number => Shifted(prompt: dateLength + 5 + number % 3))];
+            return [.. DataField.FingerprintsOf([new("text", IsNumeric: false, texts), new(name, kind == "mask of floats", shifted)])];
+        }
+
+        float[] Shifted(int prompt) => kind switch
+        {
+            "length" => [prompt],
+            "positions" => [.. Enumerable.Range(0, prompt).Select(position => (float)position)],
+            _ => [.. Repeat(0, prompt).Concat(Repeat(1, 2)).Concat(Repeat(0, 32)).Take(32)],
+        };
+    }
+
+    [Theory]
+    [InlineData("day", false)]
+    [InlineData("label", true)]
+    [InlineData("[1]", true)]
+    public void A_field_that_is_equal_in_all_samples_counts_only_if_it_may_be_the_label(string name, bool differs) =>
+        Assert.Equal(differs, new ExperimentDifferences(Fingerprints(name, [[0], [0]]), Fingerprints(name, [[1], [1]])).HasOtherData);
 
     [Fact]
-    public void A_field_that_is_equal_in_all_samples_is_not_compared() =>
-        Assert.Null(new DataField("day", IsNumeric: false, [[9], [9]]).ToFingerprint());
+    public void Two_rare_tags_that_are_swapped_make_other_data()
+    {
+        float[][] tags = [.. Enumerable.Range(0, 32).Select(i => new float[] { 0, i % 5, 0, 1, 2, i % 3, i == 9 ? 7 : 0 })];
+        float[][] swapped = [.. tags.Select(sample => sample.Select(tag => tag == 7 ? 8 : tag).ToArray())];
+
+        Assert.True(new ExperimentDifferences(Fingerprints("labels", tags), Fingerprints("labels", swapped)).HasOtherData);
+    }
+
+    [Fact]
+    public void The_label_of_a_wide_row_comes_first()
+    {
+        DataField[] row = [.. Enumerable.Range(1, 26).Select(column => $"C{column}").Append("label").Select(Column)];
+
+        Assert.Equal("label", DataField.FingerprintsOf(row).First().Name);
+
+        static DataField Column(string name) => new(name, IsNumeric: false, [[0], [1]]);
+    }
 
     [Theory]
     [InlineData(0.3f, 0.2, false)]
@@ -113,10 +154,13 @@ public sealed class DataFieldTests
         Fingerprint[] Read(int seed, bool isOther)
         {
             var random = new Random(seed);
-            var field = new DataField("x", isNumeric, [.. Enumerable.Range(0, 32).Select(number => sampleOf(random, number, isOther))]);
-            return field.ToFingerprint() is { } fingerprint ? Fingerprint.From([fingerprint.ToSchema()]) : [];
+            return Fingerprints("x", [.. Enumerable.Range(0, 32).Select(number => sampleOf(random, number, isOther))], isNumeric);
         }
     }
+
+    /// <summary>Returns the fingerprint of a field as a peer receives it, or none.</summary>
+    private static Fingerprint[] Fingerprints(string name, float[][] samples, bool isNumeric = false) =>
+        Fingerprint.From([.. DataField.FingerprintsOf([new DataField(name, isNumeric, samples)]).Select(one => one.ToSchema())]);
 
     private static float[] Text(Random random, int length) => [.. Enumerable.Range(0, length).Select(_ => random.Next(100, 30_000))];
 

@@ -14,7 +14,7 @@ from .changes import elements_of
 from .shards import has_plain_memory, is_sharded
 
 # The number of frozen matrices of a model that are sampled, and of consecutive elements in each.
-MATRICES = 8
+MATRICES = 16
 ELEMENTS = 64
 
 # The relative error in these elements that a quantization may cause. NF4 has about 0.09, and FP4
@@ -35,6 +35,7 @@ def fingerprints_of_base(
     frozen: Mapping[str, torch.Tensor],
     trained: Iterable[torch.Tensor],
     prefix: str = "",
+    count: int = MATRICES,
 ) -> Iterator[abi.Fingerprint]:
     """Yields a few values from the middle of some frozen matrices.
 
@@ -42,11 +43,14 @@ def fingerprints_of_base(
         frozen: The tensors of ``net`` that should be equal in all workers, by their names.
         trained: The tensors that are averaged.
         prefix: The text before each name, for a model beside the trained one.
+        count: The most matrices to sample.
     """
+    # PEFT keeps the original of a head that it trains, which may be random and is never used.
     matrices = [
         (name, tensor)
         for name, tensor in frozen.items()
         if isinstance(tensor, torch.nn.Parameter) and tensor.dim() > 1
+        if ".original_module." not in name
     ]
     if not matrices:
         return
@@ -55,7 +59,8 @@ def fingerprints_of_base(
     # may have initialized it at random.
     copies = {_rounded_sample(one) for one in trained if one.dim() > 1} - {None}
     layers = {id(one): layer for layer in net.modules() for one in layer.parameters(recurse=False)}
-    for name, weight in matrices[:: 1 + len(matrices) // MATRICES]:
+    for index in _spread(len(matrices), count):
+        name, weight = matrices[index]
         values = _read(layers.get(id(weight)), weight)
         if values is None or _rounded_sample(values.matrix) in copies:
             continue
@@ -64,6 +69,17 @@ def fingerprints_of_base(
         array = (ctypes.c_float * len(block))(*block)
         label = f"{prefix}{name}".encode()
         yield abi.Fingerprint(abi.FROZEN_WEIGHTS, len(block), label, array, values.error)
+
+
+def _spread(matrices: int, count: int) -> Iterator[int]:
+    """Yields an index in each part of a list, including the first and the last one.
+
+    A fixed stride could meet the same kind of layer each time, or miss the top layers.
+    """
+    parts = min(matrices, count)
+    for part in range(parts):
+        start, end = part * matrices // parts, (part + 1) * matrices // parts
+        yield end - 1 if part == parts - 1 else start + part * part % (end - start)
 
 
 @torch.no_grad()

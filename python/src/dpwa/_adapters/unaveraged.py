@@ -93,6 +93,9 @@ class UnaveragedWatch:
         parameters = dict(named_parameters(self._model.net))
         # Pruning renames a parameter, for example, but the engine still averages its memory.
         averaged = set(map(memory_of, self._exchanged.values.values()))
+        # An embedding with max_norm shortens its rows when it reads them, alike in all workers.
+        layers = [one for one in self._model.net.modules() if isinstance(one, torch.nn.Embedding)]
+        averaged |= {memory_of(one.weight) for one in layers if _only_renormalizes(one)}
         found: dict[str, torch.Tensor] = {
             name: one
             for name, one in parameters.items()
@@ -147,6 +150,10 @@ class UnaveragedWatch:
             for name, one in self._model.tensors().items()
             if name in names or one.requires_grad
         }
+
+
+def _only_renormalizes(layer: torch.nn.Embedding) -> bool:
+    return layer.max_norm is not None and not layer.weight.requires_grad
 
 
 def _has_gradient(tensor: torch.Tensor) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import array
 import ctypes
 import dataclasses
+import math
 import os
 import platform
 import re
@@ -28,6 +29,16 @@ MAX_NUMBERS = 4096
 
 # A float32 holds the whole numbers up to this one.
 TOKEN_RANGE = 2**24
+
+# The number of samples that the workers compare. If a tenth of the labels differ, they notice that
+# with a probability of 97%.
+COMPARED = 32
+
+# Scripts may give each sample a new UUID when they load it.
+UUID_PATTERN = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+# Integers up to this one, in more than one dimension, are an image or a segmentation mask.
+MAX_PIXEL = 255
 
 WORD_PATTERN = re.compile(r"[a-zA-Z]+|\d+|\S")
 
@@ -64,11 +75,6 @@ class Field(NamedTuple):
     @property
     def is_numeric(self) -> bool:
         return any(one.is_numeric for one in self.samples)
-
-    @property
-    def is_label(self) -> bool:
-        size = ctypes.sizeof(ctypes.c_float)
-        return not self.is_numeric and all(len(one.values) <= size for one in self.samples)
 
     def only_with(self, *conditions: object) -> Field:
         """Renames the field, so that only workers with the same conditions compare it."""
@@ -114,6 +120,13 @@ def fields_in(samples: Sequence[Sample]) -> list[Field]:
     return [Field(name, [sample.get(name, Elements()) for sample in samples]) for name in names]
 
 
+def list_as_field(name: str, entries: Sequence[object]) -> Field:
+    """Returns a field that has the hash of a part of the list in place of each sample."""
+    length = max(1, math.ceil(len(entries) / COMPARED))
+    parts = [entries[start : start + length] for start in range(0, len(entries), length)]
+    return Field(name, [tokens([zlib.crc32(repr(part).encode())]) for part in parts])
+
+
 def tokens(values: Iterable[int]) -> Elements:
     return Elements(False, array.array("f", [value % TOKEN_RANGE for value in values]).tobytes())
 
@@ -151,6 +164,8 @@ def _read(value: object) -> Elements | None:
     """Returns content that is the same on every machine, or ``None`` for an unknown type."""
     if isinstance(value, (str, os.PathLike)):
         text = os.fsdecode(value)
+        if UUID_PATTERN.fullmatch(text):
+            return None
         words = [without_folders(text)] if is_path(text) else WORD_PATTERN.findall(text)
         return tokens(zlib.crc32(word.encode(errors="replace")) for word in words[:MAX_TOKENS])
     if isinstance(value, bytes):
@@ -173,9 +188,10 @@ def _read_tensor(tensor: torch.Tensor) -> Elements | None:
         return None
     tensor = tensor.detach().as_subclass(torch.Tensor).squeeze()
     flat = tensor.reshape(-1)
-    is_image = tensor.dtype in (torch.uint8, torch.bool) and tensor.dim() > 1
-    if not tensor.is_floating_point() and not is_image:
-        return tokens(flat[:MAX_TOKENS].tolist())
+    if not tensor.is_floating_point():
+        is_image = tensor.dim() > 1 and len(flat) > 0 and flat.long().max() <= MAX_PIXEL
+        if not is_image:
+            return tokens(flat[:MAX_TOKENS].tolist())
     if len(flat) > MAX_NUMBERS:
         flat = flat[torch.arange(MAX_NUMBERS, device=flat.device) * PRIME_STRIDE % len(flat)]
     return _numbers(flat.tolist(), str(tensor.dtype))

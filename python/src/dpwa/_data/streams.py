@@ -72,7 +72,7 @@ class StreamOrder(Order):
     ) -> None:
         self.samples = samples
         self._seed_offset = seed_offset
-        self._loader_processes = processes.get("num_workers", 0)
+        self._has_processes = bool(processes)
         self._whole = Shard(stream, processes)
         self.shards = self._whole.count_parts()
         self._readers: dict[str, Reader[Shard]] = {}  #: the most recently used one comes last
@@ -101,14 +101,15 @@ class StreamOrder(Order):
     def repeatable_fields(self) -> list[Field]:
         """Returns those fields themselves.
 
-        Both reads have the same seed, so anything but a label may be augmented. A loader process
-        draws other numbers from that seed.
+        Both reads have the same seed, so any measurement may be augmented. A loader process draws
+        other numbers from that seed.
         """
         first, second = (fields_in(read.samples) for read in self._two_reads)
-        fields = [field for field in first if field in second]
-        if self._loader_processes:
-            fields = [one if one.is_label else one.only_with("processes") for one in fields]
-        return [field.as_random() if field.is_numeric else field for field in fields]
+        return [
+            field.only_with(self._has_processes).as_random() if field.is_numeric else field
+            for field in first
+            if field in second
+        ]
 
     @property
     def content(self) -> StableHash:

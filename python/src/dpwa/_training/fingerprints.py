@@ -21,6 +21,9 @@ from .._process.options import as_list
 from .recipe import Recipe
 from .resumption import KEY
 
+# The number of matrices that are sampled of each frozen model. A run has only 64 fingerprints.
+MATRICES_OF_OTHERS = 5
+
 # The other settings, such as eps, fused and the class of an Adam, often depend on the device.
 SETTINGS = {
     "lr": (abi.LEARNING_RATE, "learning rate"),
@@ -78,7 +81,7 @@ def of_frozen_models(
     for name, model in models.items():
         frozen = {key: one for key, one in named_parameters(model) if id(one) not in seen}
         seen.update(map(id, frozen.values()))
-        yield from fingerprints_of_base(model, frozen, weights, prefix=f"{name}.")
+        yield from fingerprints_of_base(model, frozen, weights, f"{name}.", MATRICES_OF_OTHERS)
 
 
 def of_lora(net: torch.nn.Module) -> Iterator[abi.Fingerprint]:
