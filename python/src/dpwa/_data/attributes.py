@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import Any, cast
 
 import torch
 from torch.utils.data import Dataset, Subset
@@ -42,7 +42,7 @@ def epochs_of(dataset: object) -> list[int]:
     return [attributes[key] for key in EPOCH_NAMES if type(attributes.get(key)) is int]
 
 
-def stored_fields(dataset: Any, indices: Sequence[int], depth: int = 0) -> Iterator[Field]:
+def stored_fields(dataset: object, indices: Sequence[int], depth: int = 0) -> Iterator[Field]:
     """Yields some entries of each list that has one for every sample, before any augmentation."""
     if depth > MAX_DEPTH:
         return
@@ -51,7 +51,7 @@ def stored_fields(dataset: Any, indices: Sequence[int], depth: int = 0) -> Itera
         yield from stored_fields(dataset.dataset, inner, depth + 1)
         return
     if hasattr(type(dataset), "with_format"):  # a dataset of Hugging Face without its transform
-        rows = dataset.with_format(None)
+        rows = cast(Any, dataset).with_format(None)
         yield from _as_fields("row", [rows[index] for index in indices])
         return
 
