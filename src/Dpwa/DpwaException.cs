@@ -104,6 +104,6 @@ public sealed class DpwaJoinException : DpwaException
 
     internal static DpwaJoinException MissedEnd() => new(
         "The run has ended without this worker, which lacks the final model, and so skips the rest of its program. To run code "
-            + "of your own in this case, catch DpwaJoinException.",
+            + "of your own in this case, catch this exception.",
         hasRunEnded: true);
 }

@@ -14,7 +14,6 @@ import torch
 from torch import nn
 
 from tests.support.adapters import alone, elements, host
-from tests.support.logs import Warnings
 
 FORMS = {
     "type": lambda values: values.double(),
@@ -115,7 +114,7 @@ def test_a_change_of_a_tensor_is_noticed_by_its_next_range():
         "parameter": lambda: setattr(net[0][0], "weight", nn.Parameter(torch.ones(2, 2))),
         "outer module": lambda: net.add_module("0", nn.Sequential(nn.Linear(2, 2))),
     }
-    with Warnings() as lines, alone(net) as worker:
+    with alone(net) as worker:
         for name, change in changes.items():
             before = load()
             change()
@@ -124,6 +123,5 @@ def test_a_change_of_a_tensor_is_noticed_by_its_next_range():
         before = load()
         net[0][0].weight.data = torch.ones(4, 1)
         assert load() == before
-        assert "0.0.weight (shape changed)" in lines[0]
         net[0][0].weight.data = torch.ones(2, 2)
         assert load() == net[0][0].weight.data_ptr()

@@ -22,7 +22,7 @@ public sealed partial class WordingTests
     private static readonly string[] NotOfPython =
     [
         "requires_grad", "named_parameters", "named_buffers", "state_dict", "zero_grad", "cross_entropy", "data_offsets", "memfd_create",
-        "dpwa_begin_plan", "running_var", "fetch_probabilty",
+        "dpwa_begin_plan", "running_var", "fetch_probabilty", "dpwa.key",
     ];
 
     private static readonly HashSet<string> ConfigurationWords = WordsOf(Repository.Read("src/Dpwa/Configuration/Settings.cs"));
