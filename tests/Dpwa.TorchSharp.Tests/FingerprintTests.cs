@@ -14,7 +14,7 @@ public sealed class FingerprintTests
     [InlineData("base", "its frozen weights (0.weight)")]
     [InlineData("rate", "its initial learning rate (0.2 instead of 0.1)")]
     [InlineData("decay", "its optimizer's weight_decay (0.5 instead of 0)")]
-    [InlineData("labels", "its data ('/1' in 32 of 32 samples)")]
+    [InlineData("labels", "its data (sample/1 in 32 of 32 samples)")]
     [InlineData("dtype", "")]
     public void A_changed_experiment_differs_by_name(string change, string difference) =>
         Assert.Equal(difference, new ExperimentDifferences(Of(change), Of("")).Describe());

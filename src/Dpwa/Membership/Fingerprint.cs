@@ -117,7 +117,8 @@ internal sealed record Fingerprint(FingerprintKind Kind, string Name, float[] Va
             int different = CountDifferentSamples(run);
             int compared = Math.Min(Sketches.Length, run.Sketches.Length);
             bool isOtherData = different >= (Kind == FingerprintKind.Labels ? 1 : MinDifferentSketches);
-            return isOtherData ? $"its data ('{name}' in {different} of {compared} samples)" : null;
+            string field = name.Any(char.IsLetter) ? $"'{name}'" : $"sample{name}";
+            return isOtherData ? $"its data ({field} in {different} of {compared} samples)" : null;
         }
 
         if (Values.Length == run.Values.Length && Values.Zip(run.Values).All(pair => IsClose(pair.First, pair.Second)))

@@ -32,7 +32,7 @@ public class JoinTests
             Assert.Contains("3 of 3 workers running", await users.RunAsync(machine, users.Command("dpwa status") + Patient));
         await users.RunAsync("w2", "dpwa check --running" + Patient);
         await users.RunAsync("w2", $"dpwa init --config stranger.yaml --workers 1 --host {Machines.AddressOf("w1")} --port 23700");
-        Assert.Contains("encrypt", await users.RunAsync("w2", "dpwa status --config stranger.yaml" + Patient, exitCode: 1));
+        Assert.Contains("another key", await users.RunAsync("w2", "dpwa status --config stranger.yaml" + Patient, exitCode: 1));
         string shown = await users.RunAsync(
             "w2", "sh -c 'for p in $(ip netns pids $(ip netns identify)); do cat /proc/$p/cmdline; done; :'");
         Assert.Contains("--join", shown);

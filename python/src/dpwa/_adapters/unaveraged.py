@@ -34,8 +34,8 @@ FEW_STEPS = 4
 OUTSIDE = "a tensor of shape {shape} that the optimizer has and the model has not"
 
 FOR_FROZEN = (
-    "To average parameters that are frozen at first, pass include_frozen=True, or set "
-    "DPWA_INCLUDE_FROZEN=1."
+    "To average parameters that are frozen at first, pass include_frozen=True where you pass the "
+    "model to Dpwa, or set DPWA_INCLUDE_FROZEN=1."
 )
 FOR_NEW = "Finish building the model before you pass it to Dpwa."
 FOR_OUTSIDE = (
@@ -185,5 +185,6 @@ def _try_save(tensors: dict[str, torch.Tensor]) -> str:
         return f"This worker's weights could not be saved: {error}."
     return (
         "To continue from this worker's weights, call "
-        f"model.load_state_dict(torch.load({os.path.abspath(path)!r}), strict=False)."
+        f"model.load_state_dict(torch.load({os.path.abspath(path)!r}), strict=False) before the "
+        "training."
     )
