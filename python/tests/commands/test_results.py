@@ -232,12 +232,13 @@ def test_a_machine_forgets_a_deleted_run_even_if_another_has_begun_the_new_one(r
 def test_a_loop_of_commands_waits_for_a_saver_that_is_still_busy_with_the_previous_run(run):
     run.relay("--keep", "runs")
     waits = 'exec("while not os.path.exists(\\"../go\\"): time.sleep(0.05)")'
-    script = f"train 'loader.finish(); dpwa.is_main_process() and {waits}' A"
+    merges = 'loader.finish(); print("merged".upper(), flush=True)'
+    script = f"train '{merges}; dpwa.is_main_process() and {waits}' A"
     loads = "echo loads; until [ -e ../loaded ]; do sleep 0.1; done; "
     other = run.join(loads + script, "--run", "first", machine="two")
     run.await_line("two", "loads")
     saver = run.join(script, "--run", "first")
-    run.await_line("one", "trains")
+    run.await_line("one", "MERGED")  # otherwise, the other machine could become the saver
     Path("loaded").touch()
     run.assert_exit(0, other, "two")
 
