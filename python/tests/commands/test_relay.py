@@ -115,12 +115,13 @@ def test_systemd_accepts_the_unit_of_the_guide(tmp_path):
 
 @pytest.mark.slow
 @needs_pytorch_2_6
-def test_other_data_are_admitted_after_a_preemption_but_not_after_dpwa_stop(machines):
-    def train(target):
+def test_other_data_continue_a_kept_run_only_if_the_user_accepts_them(machines):
+    def train(target, *options):
         return machines.start(
             "machine",
             "run",
             "--no-pin",
+            *options,
             "--join",
             token,
             "--",
@@ -137,13 +138,11 @@ def test_other_data_are_admitted_after_a_preemption_but_not_after_dpwa_stop(mach
     preempted.terminate()
     preempted.wait(TIMEOUT)
 
-    stopped = train("-2")
-    machines.await_line("machine", "differ from those of an earlier worker")
-    assert machines.start("machine", "stop").wait(TIMEOUT) == 0
-    stopped.wait(TIMEOUT)
-
     assert train("3").wait(TIMEOUT) == 1
-    machines.await_line("machine", "that run was stopped with Ctrl-C")
+    machines.await_line("machine", "--accept-other-data")
+
+    assert train("3", "--accept-other-data").wait(TIMEOUT) == 0
+    machines.await_line("machine", "continues a run from which it differs in its data")
 
 
 @pytest.mark.slow

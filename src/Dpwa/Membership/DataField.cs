@@ -53,11 +53,11 @@ internal sealed record DataField(string Name, bool IsNumeric, float[][] Samples)
     /// <summary>Returns the field's fingerprint; null if the field says nothing about the samples.</summary>
     private Fingerprint? ToFingerprint()
     {
-        // A constant may be a date or a machine's name. But if a class is rare, or comes later in a stream, the labels are constant too.
+        // A constant token may be a date or a machine's name. But the labels are constant too if a class is rare, or late in a stream.
         bool areClasses = Samples.All(IsClass);
         bool mayBeLabel = areClasses && (IsTarget || !Name.Any(char.IsLetter));
         if (Samples.All(sample => sample.SequenceEqual(Samples[0])) && !mayBeLabel)
-            return null;
+            return IsNumeric ? Create(FingerprintKind.Numbers, NumberSketch.Of) : null;
         if (IsNumeric && !areClasses)
             return Create(FingerprintKind.Numbers, NumberSketch.Of);
         if (IsScalar)

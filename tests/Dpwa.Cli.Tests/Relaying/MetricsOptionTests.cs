@@ -28,7 +28,7 @@ public sealed class MetricsOptionTests : TokenTest
 
         await DpwaAsync("status", NewToken());
 
-        await relay.Output.FirstAsync(line => line.Contains("127.0.0.1") && line.Contains("All workers need the same token"));
+        await relay.Output.FirstAsync(line => line.Contains("127.0.0.1") && line.Contains("another key"));
         using var http = new HttpClient(new SocketsHttpHandler { UseProxy = false });
         const string counted = """dpwa_relay_clients_rejected_total{error_type="NotAuthenticated"}""";
         Assert.Contains(counted, await http.GetStringAsync(url, TestContext.Current.CancellationToken));

@@ -33,6 +33,7 @@ public sealed class DataFieldTests
         ["half precision"] = (random, _, other) => [.. Image(random).Select(pixel => other ? (float)(Half)pixel : pixel)],
         ["noise"] = (random, number, other) => [.. Image(random).Zip(Image(new Random(number)), (x, noise) => other ? x + noise / 10 : x)],
         ["other: images"] = (random, _, other) => Image(new Random(random.Next() + (other ? 7919 : 0))),
+        ["other: constant"] = (_, _, other) => [other ? -2 : 2],
         ["other: scale"] = (random, _, other) => [.. Image(random).Select(pixel => other ? 255 * pixel : pixel)],
         ["other: classes as floats"] = (_, number, other) => [other && number < 2 ? 1 - number : number],
     };
