@@ -40,9 +40,7 @@ public class KeyCheckTests
         await using DpwaConnection newcomer = Start("w2", Identities.OtherKey);
         Introduce(first, newcomer, Here);
 
-        Exception? error = null;
-        await Eventually.Is(() => (error = Record.Exception(() => Step(newcomer))) is not null, "the newcomer fails");
-        Assert.Contains("has another key", Assert.IsType<DpwaConfigurationException>(error).Message, StringComparison.Ordinal);
+        Assert.Contains("has another key", await RefusalOfLaterStepAsync(newcomer), StringComparison.Ordinal);
         Step(first);
     }
 
@@ -59,9 +57,7 @@ public class KeyCheckTests
         }
 
         await using DpwaConnection first = Start("w1", Identities.Key, port: port);
-        Exception? error = null;
-        await Eventually.Is(() => (error = Record.Exception(() => Step(newcomer))) is not null, "the newcomer fails");
-        Assert.Contains("has another key", Assert.IsType<DpwaConfigurationException>(error).Message, StringComparison.Ordinal);
+        Assert.Contains("has another key", await RefusalOfLaterStepAsync(newcomer), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -90,19 +86,11 @@ public class KeyCheckTests
         Step(worker);
     }
 
-    [Fact]
-    public async Task Workers_of_one_machine_do_not_begin_a_run_of_their_own_next_to_another_machine()
-    {
-        await using DpwaConnection otherMachine = Start("w3", Identities.OtherKey);
-        await using DpwaConnection neighbor = Start("w2", Identities.Key);
-        await using DpwaConnection worker = Start("w1", Identities.Key);
-        Introduce(worker, neighbor, Here);
-        worker.AddPeer(AddressOf(otherMachine, There));
-        Assert.Contains("has another key", Assert.Throws<DpwaConfigurationException>(() => Join(worker)).Message, StringComparison.Ordinal);
-    }
-
-    [Fact]
-    public async Task Workers_of_one_machine_that_join_nobody_do_not_excuse_each_other_by_their_steps()
+    /// <summary>Workers that join nobody take steps at once, which must not excuse each other.</summary>
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Workers_of_one_machine_do_not_begin_a_run_of_their_own_next_to_another_machine(bool joins)
     {
         await using DpwaConnection otherMachine = Start("w3", Identities.OtherKey);
         await using DpwaConnection neighbor = Start("w2", Identities.Key);
@@ -110,9 +98,11 @@ public class KeyCheckTests
         Introduce(worker, neighbor, Here);
         worker.AddPeer(AddressOf(otherMachine, There));
 
-        Exception? error = null;
-        await Eventually.Is(() => (error = Record.Exception(() => Array.ForEach([neighbor, worker], Step))) is not null, "w1 fails");
-        Assert.Contains("has another key", Assert.IsType<DpwaConfigurationException>(error).Message, StringComparison.Ordinal);
+        string refusal = joins
+            ? Assert.Throws<DpwaConfigurationException>(() => Join(worker)).Message
+            : await RefusalOfLaterStepAsync(neighbor, worker);
+
+        Assert.Contains("has another key", refusal, StringComparison.Ordinal);
     }
 
     private static DpwaConnection Start(string name, string key, RecordingLogs? logs = null, int port = 0, TimeSpan? timeout = null)
@@ -132,6 +122,14 @@ public class KeyCheckTests
     }
 
     private BootstrapResult Join(DpwaConnection worker) => worker.Bootstrap(_model, wait: null, TestContext.Current.CancellationToken);
+
+    /// <summary>Lets the workers take steps until one of them is refused, and returns the message.</summary>
+    private async Task<string> RefusalOfLaterStepAsync(params DpwaConnection[] workers)
+    {
+        Exception? error = null;
+        await Eventually.Is(() => (error = Record.Exception(() => Array.ForEach(workers, Step))) is not null, "a worker fails");
+        return Assert.IsType<DpwaConfigurationException>(error).Message;
+    }
 
     private void Step(DpwaConnection worker)
     {

@@ -15,7 +15,7 @@ from torch.utils.data import Dataset, Subset
 
 from .fields import Field, elements_of, fields_in, list_as_field
 from .hashes import is_path, without_folders
-from .loaders import length_of
+from .loaders import attributes_of, length_of
 
 # The usual names of attributes.
 CLASS_LIST_NAMES = ("classes", "class_names", "class_to_idx")
@@ -27,7 +27,7 @@ MAX_DEPTH = 4
 
 def class_fields(dataset: object) -> Iterator[Field]:
     """Yields the names of the classes, in their order."""
-    attributes = _attributes_of(_without_subsets(dataset))
+    attributes = attributes_of(_without_subsets(dataset))
     for key in CLASS_LIST_NAMES:
         names = attributes.get(key)
         if isinstance(names, dict) and all(isinstance(one, int) for one in names.values()):
@@ -38,7 +38,7 @@ def class_fields(dataset: object) -> Iterator[Field]:
 
 def epochs_of(dataset: object) -> list[int]:
     """Returns the epoch that the script has told its dataset, which may seed the samples."""
-    attributes = _attributes_of(_without_subsets(dataset))
+    attributes = attributes_of(_without_subsets(dataset))
     return [attributes[key] for key in EPOCH_NAMES if type(attributes.get(key)) is int]
 
 
@@ -55,7 +55,7 @@ def stored_fields(dataset: object, indices: Sequence[int], depth: int = 0) -> It
         yield from _as_fields("row", [rows[index] for index in indices])
         return
 
-    for key, value in _attributes_of(dataset).items():
+    for key, value in attributes_of(dataset).items():
         is_list = isinstance(value, (list, tuple, torch.Tensor)) or _is_array(value)
         is_dataset = isinstance(value, Dataset) or hasattr(type(value), "with_format")
         if not (is_list or is_dataset) or length_of(value) != length_of(dataset):
@@ -100,7 +100,3 @@ def _without_subsets(dataset: object) -> object:
     while isinstance(dataset, Subset):
         dataset = dataset.dataset
     return dataset
-
-
-def _attributes_of(dataset: object) -> dict[str, Any]:
-    return getattr(dataset, "__dict__", {})

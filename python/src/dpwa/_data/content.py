@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import itertools
 import zlib
+from collections.abc import Sequence
 from typing import Any
 
 from torch.utils.data import DataLoader
@@ -114,8 +115,7 @@ def _has_own_order(share: Share) -> bool:
 
 def _spread_indices(loader: DataLoader) -> list[Any]:
     """Returns indices from all over the dataset, because its first samples may be of one class."""
-    size = length_of(loader.dataset) or 0
-    return [number * PRIME_STRIDE % size for number in range(min(size, COMPARED))]
+    return _spread(range(length_of(loader.dataset) or 0))
 
 
 def _first_indices(loader: DataLoader, share: Share) -> list[Any]:
@@ -124,5 +124,9 @@ def _first_indices(loader: DataLoader, share: Share) -> list[Any]:
     are_batches = loader.batch_sampler is not None and share.batching.size is None
     if are_batches:
         entries = list(itertools.chain.from_iterable(entries))
+    return _spread(entries)
+
+
+def _spread(entries: Sequence[Any]) -> list[Any]:
     count = min(len(entries), COMPARED)
     return [entries[number * PRIME_STRIDE % len(entries)] for number in range(count)]

@@ -54,12 +54,12 @@ def data_loader_of(loader: object) -> DataLoader:
 
 def share_of(loader: object) -> Share | None:
     """Returns the sampler of a divided loader if the engine can choose its samples."""
-    return _attributes_of(innermost(loader)).get(SHARE)
+    return attributes_of(innermost(loader)).get(SHARE)
 
 
 def original_of(loader: LoaderT) -> LoaderT:
     """Returns the script's own loader, even if it has already been divided."""
-    return _attributes_of(loader).get(ORIGINAL, loader)
+    return attributes_of(loader).get(ORIGINAL, loader)
 
 
 def sampler_of(loader: DataLoader) -> Iterable[Any]:
@@ -96,7 +96,7 @@ def require_members_of(loader: object) -> None:
     require_members(loader)
     inner = innermost(loader)
     if isinstance(inner, DataLoader):
-        wrapped_by_accelerate = _attributes_of(inner.dataset).get("dataset")
+        wrapped_by_accelerate = attributes_of(inner.dataset).get("dataset")
         require_members(*layers_of(inner), inner.dataset, wrapped_by_accelerate)
 
 
@@ -186,14 +186,14 @@ class Items:
         """Does nothing, because each pass over the stream gets the run's epoch."""
 
 
-def _attributes_of(value: object) -> dict[str, Any]:
+def attributes_of(value: object) -> dict[str, Any]:
     """Returns an object's own attributes, without those that a wrapper forwards."""
     return getattr(value, "__dict__", {})
 
 
 def _inner_name(loader: object) -> str | None:
     """Returns the attribute in which a wrapper keeps its loader."""
-    attributes = _attributes_of(loader)
+    attributes = attributes_of(loader)
     for name in data_internals.INNER_LOADERS:
         if name in attributes:
             return name
