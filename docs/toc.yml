@@ -46,7 +46,6 @@
 - { name: Security, href: ../SECURITY.md }
 - { name: Comparison with other tools, href: concepts/comparison.md }
 - { name: Results, href: concepts/results.md }
-- { name: Architecture, href: concepts/architecture.md }
 
 - name: Reference
 - { name: .NET API, uid: Dpwa }
@@ -56,9 +55,12 @@
 - { name: Framework options and limits, href: reference/frameworks.md }
 - { name: Programs that we have run, href: reference/programs.md }
 - { name: Glossary, href: reference/glossary.md }
-- { name: Data from peers, href: reference/peer-data.md }
-- { name: Wire protocol, href: reference/protocol.md }
-- { name: Shared-memory protocol, href: reference/protocol-shared-memory.md }
+
+- name: Internals
+- { name: Architecture, href: internals/architecture.md }
+- { name: Data from peers, href: internals/peer-data.md }
+- { name: Wire protocol, href: internals/protocol.md }
+- { name: Shared-memory protocol, href: internals/protocol-shared-memory.md }
 - { name: Protocol test vectors, href: ../tests/vectors/README.md }
 
 - name: Project

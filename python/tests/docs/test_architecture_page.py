@@ -10,7 +10,7 @@ from tests.support.sources import MODULES, PROJECT
 
 @pytest.fixture
 def page():
-    return (REPOSITORY / "docs/concepts/architecture.md").read_text(encoding="utf-8")
+    return (REPOSITORY / "docs/internals/architecture.md").read_text(encoding="utf-8")
 
 
 def test_each_test_that_it_names_exists(page):

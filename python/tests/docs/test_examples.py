@@ -178,7 +178,7 @@ class TestExamples:
     def test_the_lora_example_runs(self, examples, tmp_path):
         # A folder with the name of a model takes the place of the Hub.
         save_tiny_model(tmp_path / "HuggingFaceTB" / "SmolLM2-135M")
-        shutil.copy(REPOSITORY / "docs" / "reference/protocol.md", tmp_path / "book.txt")
+        shutil.copy(REPOSITORY / "docs" / "internals/protocol.md", tmp_path / "book.txt")
         before, after = examples.run_example(
             "lora.py",
             r"Test loss: ([\d.]+) before, ([\d.]+) after",

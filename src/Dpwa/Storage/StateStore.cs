@@ -5,7 +5,7 @@ namespace Dpwa.Storage;
 
 /// <summary>
 /// The state of runs on disk, for launchers, workers and relays: a tree of folders in which each entry is a file of UTF-8 text.
-/// docs/concepts/architecture.md lists all entries under "State on disk".
+/// docs/internals/architecture.md lists all entries under "State on disk".
 /// </summary>
 /// <remarks>
 /// An entry is replaced atomically, so readers need no lock, and a killed writer leaves the previous value. Of concurrent writers, one

@@ -3,7 +3,7 @@ using Dpwa.Simulation.Machines;
 namespace Dpwa.Cli.Tests.Docs;
 
 /// <summary>
-/// The code of docs/concepts/architecture.md, so that it is compiled. DocumentTests in Dpwa.TorchSharp.Tests looks for it here.
+/// The code of docs/internals/architecture.md, so that it is compiled. DocumentTests in Dpwa.TorchSharp.Tests looks for it here.
 /// </summary>
 internal static class Snippets
 {

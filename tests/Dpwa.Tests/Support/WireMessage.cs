@@ -7,7 +7,7 @@ using Dpwa.Transport.Wire;
 namespace Dpwa.Tests.Support;
 
 /// <summary>
-/// A message without its body, encoded by hand from docs/reference/protocol.md, so that a bug in the library's encoding cannot hide in
+/// A message without its body, encoded by hand from docs/internals/protocol.md, so that a bug in the library's encoding cannot hide in
 /// the tests.
 /// </summary>
 internal readonly record struct WireMessage

@@ -1,4 +1,4 @@
-"""The tricks of docs/concepts/architecture.md whose situations are hard to arrange in a real run.
+"""The tricks of docs/internals/architecture.md whose situations are hard to arrange in a real run.
 
 Most tests call one method with a mock for ``self``. They show that Dpwa applies the trick, and not
 how the framework reacts to it.

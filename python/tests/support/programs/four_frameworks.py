@@ -22,7 +22,7 @@ from transformers import LlamaConfig, LlamaForCausalLM
 import dpwa
 from dpwa._process.identity import current_training
 
-TEXT = Path(__file__).resolve().parents[4] / "docs/reference/protocol.md"
+TEXT = Path(__file__).resolve().parents[4] / "docs/internals/protocol.md"
 LENGTH = 32
 SAMPLES = 480
 BATCH = 4

@@ -14,7 +14,7 @@ namespace Dpwa.Transport.Sockets;
 /// </summary>
 /// <remarks>
 /// Another user can listen on a worker's port, and forward the handshake to a real worker. So each side also signs the two ends of the
-/// connection as it sees them. They agree only if nothing is in between. docs/reference/protocol.md has the bytes.
+/// connection as it sees them. They agree only if nothing is in between. docs/internals/protocol.md has the bytes.
 /// </remarks>
 internal sealed class LocalHandshake(NonBlockingSocket socket, string remote, UserKey key)
 {

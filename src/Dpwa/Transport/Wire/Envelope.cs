@@ -7,7 +7,7 @@ namespace Dpwa.Transport.Wire;
 
 /// <summary>
 /// The start of every message: its type, its sender and receiver, and the lengths of what follows. Between the version and the checksum are
-/// the fields of this struct, in this order, as <c>docs/reference/protocol.md</c> specifies. They are sent as they are in memory:
+/// the fields of this struct, in this order, as <c>docs/internals/protocol.md</c> specifies. They are sent as they are in memory:
 /// little-endian.
 /// </summary>
 [StructLayout(LayoutKind.Sequential, Pack = 1)]

@@ -4,7 +4,7 @@ using Dpwa.Transport.Wire;
 
 namespace Dpwa.Tests.Faults.Hostile;
 
-/// <summary>Tests the response to each request, with a client that only relies on docs/reference/protocol.md.</summary>
+/// <summary>Tests the response to each request, with a client that only relies on docs/internals/protocol.md.</summary>
 public class HonestClientTests
 {
     private static readonly ulong Fingerprint = ParameterLayout.Flat(Answers.Length).Fingerprint;

@@ -70,13 +70,13 @@ public class GoldenFrameTests
     }
 
     /// <summary>
-    /// The annotated dump in docs/reference/protocol.md shows every byte of the golden snapshot, except for runs of zeros.
+    /// The annotated dump in docs/internals/protocol.md shows every byte of the golden snapshot, except for runs of zeros.
     /// </summary>
     [Fact]
     public void The_example_in_the_documentation_is_the_golden_snapshot()
     {
         byte[] golden = File.ReadAllBytes(FileOf("snapshot"));
-        string[] lines = File.ReadAllLines(Path.Combine(Shared.Repository.Root, "docs/reference/protocol.md"));
+        string[] lines = File.ReadAllLines(Path.Combine(Shared.Repository.Root, "docs/internals/protocol.md"));
         int described = 0;
         foreach (Match line in lines.Select(l => Dump.Match(l)).Where(m => m.Success))
         {
