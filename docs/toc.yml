@@ -41,8 +41,7 @@
 - { name: "Progress, data and the final merge", href: concepts/run.md }
 - { name: Automatic decisions, href: concepts/decisions.md }
 - { name: Reliability, href: concepts/reliability.md }
-- { name: Outages, href: concepts/outages.md }
-- { name: Replacements, href: concepts/replacements.md }
+- { name: Rejected workers, href: concepts/rejected-workers.md }
 - { name: Security, href: ../SECURITY.md }
 - { name: Comparison with other tools, href: concepts/comparison.md }
 - { name: Results, href: concepts/results.md }
@@ -58,6 +57,7 @@
 
 - name: Internals
 - { name: Architecture, href: internals/architecture.md }
+- { name: Rules and thresholds, href: internals/rules.md }
 - { name: Data from peers, href: internals/peer-data.md }
 - { name: Wire protocol, href: internals/protocol.md }
 - { name: Shared-memory protocol, href: internals/protocol-shared-memory.md }

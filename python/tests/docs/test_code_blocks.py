@@ -19,6 +19,7 @@ PAGES = [
     "docs/guides/islands.md",
     "docs/guides/spot.md",
     "docs/guides/qlora.md",
+    "docs/reference/configuration.md",
 ]
 
 

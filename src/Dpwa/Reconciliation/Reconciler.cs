@@ -5,7 +5,7 @@ namespace Dpwa.Reconciliation;
 /// <summary>Decides which of two models goes on: the mean of both, this worker's, or the peer's.</summary>
 /// <remarks>
 /// The model that is ahead wins, and the other is replaced if it lacks more of the winner's steps than is tolerated. All steps are
-/// counted over all workers. The functions are pure, and docs/concepts/decisions.md describes them in one table.
+/// counted over all workers. The functions are pure, and docs/internals/rules.md describes them in one table.
 /// </remarks>
 internal static partial class Reconciler
 {

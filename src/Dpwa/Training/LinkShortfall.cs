@@ -3,7 +3,7 @@ namespace Dpwa.Training;
 /// <summary>Measures how far the links fall short of what sparse gossip needs, and derives its settings for a slow link.</summary>
 /// <remarks>
 /// The fewer weights the workers can publish, the longer each one waits for its turn, and the more of its progress the pull discards. A
-/// weight is then published further along its way, by a <i>lead</i>, and blocks are visited less often. See docs/concepts/methods.md.
+/// weight is then published further along its way, by a <i>lead</i>, and blocks are visited less often. See docs/internals/rules.md.
 /// </remarks>
 internal sealed class LinkShortfall
 {

@@ -3,7 +3,7 @@ using Dpwa.Tests.Support;
 
 namespace Dpwa.Tests.Reconciliation;
 
-/// <summary>Tests that four whole workers, with ten steps per second, do what the table in docs/concepts/decisions.md predicts.</summary>
+/// <summary>Tests that four whole workers, with ten steps per second, do what the table in docs/internals/rules.md predicts.</summary>
 public class WhoCopiesTests
 {
     [Theory]

@@ -18,7 +18,7 @@ internal readonly record struct Disruption(TimeSpan At, int Workers);
 internal sealed class MissingSamples
 {
     /// <summary>
-    /// The limits behind docs/concepts/run.md: the steps per worker until an update has been sent, and the loss by rounding.
+    /// The limits behind docs/concepts/reliability.md: the steps per worker until an update has been sent, and the loss by rounding.
     /// </summary>
     private const int UnsentSteps = 50;
     private const double RoundedShare = 0.01;

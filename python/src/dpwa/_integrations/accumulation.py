@@ -2,7 +2,7 @@
 
 For example, 4 workers turn an accumulation of 8 into 4 parts of 2 batches. Each worker then takes
 as many optimizer steps as one process would. The number of parts is the *split*. ``Session.split``
-chooses it, and docs/concepts/recipes.md lists the cases that keep the whole accumulation.
+chooses it, and docs/concepts/recipes.md says when it keeps the whole accumulation.
 """
 
 from __future__ import annotations

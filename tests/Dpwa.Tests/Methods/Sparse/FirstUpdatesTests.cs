@@ -23,7 +23,7 @@ public class FirstUpdatesTests
     {
         Assert.All(Enumerable.Range(0, 60), seed =>
         {
-            // Beyond about eight steps, a ping lets a copy overtake the first packets of a third worker; see docs/concepts/outages.md.
+            // Beyond about eight steps, a ping lets a copy overtake the first packets of a third worker; see docs/concepts/reliability.md.
             var network = new VirtualNetworkSettings { Latency = Pings.Draw(seed) / 4 };
             var cluster = new VirtualCluster(Options(workers), seed, network) { IsDropped = (_, to) => isBehindNat && to != 0 };
 
