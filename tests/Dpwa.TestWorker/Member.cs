@@ -8,7 +8,7 @@ namespace Dpwa.TestWorker;
 /// </summary>
 /// <remarks>
 /// With two workers, its own parameter settles within a second, so no later update of sparse gossip makes up for a dropped one. With more,
-/// the parameter keeps moving around 1, because a run without a plan may lose a third worker's first updates (docs/concepts/reliability.md).
+/// the parameter keeps moving around 1, because a run without a plan may lose a third worker's first updates; see reliability.md.
 /// FirstUpdatesTests checks in virtual time, where no load can delay a packet, when these must arrive too.
 /// </remarks>
 internal static class Member
