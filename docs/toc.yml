@@ -4,7 +4,7 @@
 - name: Tutorials
 - { name: Quick start for .NET, href: tutorials/quickstart-dotnet.md }
 - { name: Quick start for PyTorch, href: tutorials/quickstart-pytorch.md }
-- { name: Fine-tune on three machines, href: tutorials/fine-tuning.md }
+- { name: Fine-tune on several machines, href: tutorials/fine-tuning.md }
 - { name: Write your own method, href: tutorials/your-own-method.md }
 - { name: Examples, href: ../examples/README.md }
 

@@ -62,7 +62,7 @@ sed -i '/<packageSource key="nuget">/ { p; s/"nuget"/"stranger"/ }' "$config"
 dotnet nuget add source "$work/stranger" --name stranger --configfile "$config"
 for machine in first second third; do on $machine "dotnet nuget add source '$work/stranger' --name stranger"; done
 on first "$(block docs/tutorials/quickstart-dotnet.md sh 'dotnet tool install')"
-# Two epochs are enough here. The times on the page depend on the machine, so they are not checked.
+# Two epochs are enough here.
 block docs/tutorials/quickstart-dotnet.md csharp DpwaTraining | sed 's/: 20;/: 2;/' > "$work/first/MyTraining/Program.cs"
 apart on first "$(block docs/tutorials/quickstart-dotnet.md sh 'dpwa run')" 2>&1 | tee "$work/output"
 # One worker alone, and then three workers, with the factor that the page names.
