@@ -29,7 +29,14 @@ class DpwaPyTorchAdapter(Worker):
     GPU, it copies the ranges that each step needs to the host and back; with CUDA, these copies run
     in the background.
 
-    The GPU code has so far been tested only on a simulated GPU.
+    The adapter leaves these tasks to you:
+
+    - Use the same seed on all workers, or pass ``same_start=True``. For dropout, reseed with
+      :attr:`~dpwa.Worker.rank` afterwards.
+    - Scale the learning rate, and compute your schedule from :attr:`~dpwa.Worker.progress`.
+    - Under ``torchrun``, ``mpirun`` or ``srun``, call :func:`dpwa.init` first to select the GPU.
+    - Save :meth:`state_dict` with the model and the optimizer, in one file per worker. After
+      SIGTERM, save and call ``final_merge(leaving=True)``.
 
     Args:
         net: The model, or a list of models such as the generator and discriminator of a GAN. Its

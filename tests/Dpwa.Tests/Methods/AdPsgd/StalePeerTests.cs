@@ -24,7 +24,7 @@ public class StalePeerTests
     public static TheoryData<string, Trouble> Cases =>
         [.. from method in GossipMethods.Names.Except(["dpwa"]) from trouble in Enum.GetValues<Trouble>().Skip(1) select (method, trouble)];
 
-    /// <summary>That is the price of behaving like the original, and docs/guides/tuning.md names it.</summary>
+    /// <summary>That is the price of behaving like the original, and docs/concepts/methods.md names it.</summary>
     [Fact]
     public void With_the_original_method_a_hung_peer_holds_the_others_back() =>
         Assert.InRange(StepsLearned("dpwa", Trouble.Hangs), 0, Accident);
