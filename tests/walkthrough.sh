@@ -40,9 +40,8 @@ for machine in first second third; do
   mkdir -p "$work/$machine"
   echo "$work/$machine" > "$work/$machine/folder"
 done
-mkdir "$work/first/dpwa" "$work/bin"
-# Only what .NET needs: other tests may be writing elsewhere.
-tar -c --exclude={bin,obj,node_modules} src python/src .editorconfig global.json Directory.* ./*.{md,txt} | tar -x -C "$work/first/dpwa"
+mkdir "$work/bin"
+git clone -q "$(bash tests/repository.sh "$work/origin")" "$work/first/dpwa"
 
 echo "== docs/tutorials/quickstart-dotnet.md"
 on first 'cd dpwa'
