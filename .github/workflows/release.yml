@@ -19,7 +19,7 @@ jobs:
   wheels:
     strategy:
       matrix:
-        # The wheel needs the glibc of the system that builds it, or a newer one.
+        # The checks below run on the oldest Ubuntu that the wheel supports.
         os: [ubuntu-22.04, ubuntu-22.04-arm, macos-14, windows-2022]
     runs-on: ${{ matrix.os }}
     env:

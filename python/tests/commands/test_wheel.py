@@ -173,6 +173,16 @@ def test_a_run_in_the_background_is_stopped(installation, exit_stack):
     assert installation.dpwa("status", code=1)["running"] == 0
 
 
+def test_the_wheel_fits_ubuntu_22_04_whichever_glibc_has_linked_it():
+    # If this fails, find the new symbols with objdump -T, and add them to glibc_compat.c.
+    newest_minor = 34
+    wheel = next(SITE.glob("dpwa-*.dist-info")) / "WHEEL"
+    assert int(re.findall(r"manylinux_2_(\d+)_", wheel.read_text())[0]) <= newest_minor
+    # The tag does not cover the features that a linker can require, such as GLIBC_ABI_DT_RELR.
+    for path in [*SITE.glob("dpwa/*.so"), *SITE.glob("dpwa/bin/*")]:
+        assert not re.findall(rb"GLIBC_ABI_\w+", path.read_bytes()), path
+
+
 def test_init_writes_a_configuration(installation):
     assert "2 workers" in installation.execute("dpwa", "init", "--workers", "2").stdout
 
