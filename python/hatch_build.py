@@ -144,7 +144,7 @@ def check_tools(cpu: str) -> None:
         sys.exit(
             f"Cannot build Dpwa:\n{problems}"
             "Only the machine that builds needs this. "
-            "Others can install its wheel, from 'pip wheel ./python'."
+            "Others can install the wheel that 'pip wheel' creates there."
         )
 
 

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Builds the Python package's wheel from its source distribution, and tests it as users install it: its command without .NET, its
-# adapters with Debian's older PyTorch, the examples, the self-test, and the archive made from it. Compiling takes about three minutes.
+# Installs the Python package from a git URL, and tests the wheel that pip has built: its command without .NET, its adapters with
+# Debian's older PyTorch, the examples, the self-test, and the archive made from it. Compiling takes about three minutes.
 #
 #   bash tests/wheel.sh
-#   bash tests/wheel.sh --arm64       compiles for arm64 instead, and runs the C program in an emulator
+#   bash tests/wheel.sh --arm64       compiles the source distribution for arm64 instead, and runs the C program in an emulator
 #
 # Installs Debian's PyTorch, pytest and QEMU with apt-get.
 set -euo pipefail
@@ -14,7 +14,7 @@ present=$(bash tests/python-environment.sh)
 
 if [ "${1-}" = --arm64 ]; then
   bash tests/install.sh clang lld llvm gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
-  DPWA_CPU=arm64 "$present" -m build --no-isolation --wheel --outdir "$work" python
+  DPWA_CPU=arm64 "$present" -m build --no-isolation --outdir "$work" python
   "$present" -m zipfile -e "$work"/*.whl "$work/site"
   CC=aarch64-linux-gnu-gcc bash tests/c-client.sh "$work/site/dpwa" qemu-aarch64 -L /usr/aarch64-linux-gnu
   exit
@@ -22,7 +22,14 @@ fi
 
 python=/usr/bin/python3
 "$python" -c 'import pytest, torch' 2> /dev/null || bash tests/install.sh python3-pytest python3-torch
-"$present" -m build --no-isolation --outdir "$work/python" python
+bash tests/pip-install.sh "$work/python"
+
+# Compiling the source distribution too would take minutes. Build its smallest project, which needs the shared files of the others.
+"$present" -m build --no-isolation --sdist --outdir "$work" python
+tar -xzf "$work"/dpwa-*.tar.gz -C "$work"
+diff -rq --exclude={bin,obj,node_modules} src "$work"/dpwa-*/engine/src
+(cd "$work"/dpwa-*/ && "$present" -c 'from hatch_build import CPU, publish; publish("Dpwa.Shim", "the shim", CPU)')
+
 RELEASE_DIR=$work PYTHON=$present bash release/build.sh archive
 RELEASE_DIR=$work timeout 120 bash release/check.sh archive
 "$present" -m pip install --no-index --no-cache-dir --no-compile --target "$work/site" "$work"/python/*.whl
