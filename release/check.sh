@@ -3,6 +3,7 @@
 #
 #   bash release/check.sh wheel       installs the wheel, and runs the program of docs/tutorials/quickstart-pytorch.md without .NET on the PATH.
 #                                     PYTHON must have PyTorch and pip.
+#   bash release/check.sh installed   runs the same program with the Dpwa that PYTHON already has
 #   bash release/check.sh archive     unpacks the archive, and runs a relay and its clients with neither Python nor .NET on the PATH
 #   bash release/check.sh packages    builds the program of docs/tutorials/quickstart-dotnet.md in a new project, from the packages
 set -euo pipefail
@@ -15,14 +16,17 @@ mkdir "$work/project"
 cd "$work/project"
 
 wheel() {
+  "${PYTHON:-python3}" -m pip install --quiet --no-index --no-deps --target site "$out"/python/*.whl
+  PYTHONPATH=site installed
+}
+
+installed() {
   local python; python=$(command -v "${PYTHON:-python3}")
-  "$python" -m pip install --quiet --no-index --no-deps --target site "$out"/python/*.whl
   bash "$root/tests/block.sh" docs/tutorials/quickstart-pytorch.md python dpwa.join > train.py
-  env -u DOTNET_ROOT PATH="$(dirname "$python")" PYTHONPATH=site "$python" -m dpwa run --workers 2 -- "$python" train.py 2>&1 |
-    tee train.log
+  env -u DOTNET_ROOT PATH="$(dirname "$python")" "$python" -m dpwa run --workers 2 -- "$python" train.py 2>&1 | tee train.log
   test -s model.pt
   # The final model must contain the work of both workers, and both must report the same accuracy of at least 90 %.
-  [ "$(grep -cE ' w[12] .* steps .* in the final model' train.log)" = 2 ]
+  grep -qE 'w1 [1-9][0-9]? %, w2 [1-9][0-9]? %' train.log
   [ "$(grep -oE 'Test accuracy: 9[0-9.]+' train.log | uniq -c | awk '{ print $1 }')" = 2 ]
 }
 
@@ -66,7 +70,7 @@ packages() {
 }
 
 case ${1-} in
-  wheel | archive | packages) "$1" ;;
-  *) echo "Name what to check: wheel, archive or packages." >&2; exit 2 ;;
+  wheel | installed | archive | packages) "$1" ;;
+  *) echo "Name what to check: wheel, installed, archive or packages." >&2; exit 2 ;;
 esac
-echo "The check of the $1 has passed."
+echo "The check '$1' has passed."

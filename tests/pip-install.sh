@@ -6,7 +6,6 @@
 set -euo pipefail
 repository=$(cd "$(dirname "$0")/.." && pwd) work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-block() { "$repository/tests/block.sh" docs/tutorials/quickstart-pytorch.md "$@"; }
 # Not CI's settings, but a user's.
 unset CI PYTHONPATH
 
@@ -16,17 +15,10 @@ url=$(bash "$repository/tests/repository.sh" "$work/origin")@$(git -C "$work/ori
 "$(bash "$repository/tests/python-environment.sh")" -m venv --system-site-packages --without-pip "$work/venv"
 pip() { "$work/venv/bin/python" -m pip "$@" --no-index --no-build-isolation --cache-dir "$work/cache"; }
 
-install=$(block sh 'pip install')
+install=$("$repository/tests/block.sh" docs/tutorials/quickstart-pytorch.md sh 'pip install')
 (cd "$work" && eval "${install//URL/$url}")
 # With an extra, the line names the package, and pip then takes the wheel from its cache.
 pip install "dpwa[transformers] @ git+$url#subdirectory=python"
 [ $# = 0 ] || { mkdir -p "$1" && cp "$(find "$work/cache" -name 'dpwa-*.whl')" "$1"; }
 
-mkdir "$work/project"
-cd "$work/project"
-block python dpwa.join > train.py
-PATH=$work/venv/bin:$PATH OMP_NUM_THREADS=1 timeout 300 bash -c "$(block sh 'dpwa run --workers 2')" 2>&1 | tee train.log
-test -s model.pt
-# The final model must contain the work of both workers, and both must report the same accuracy of at least 90 %.
-[ "$(grep -cE ' w[12] .* steps .* in the final model' train.log)" = 2 ]
-[ "$(grep -oE 'Test accuracy: 9[0-9.]+' train.log | uniq -c | awk '{ print $1 }')" = 2 ]
+PYTHON=$work/venv/bin/python OMP_NUM_THREADS=1 timeout 300 bash "$repository/release/check.sh" installed
