@@ -15,6 +15,8 @@ from tests.support.workspace import Workspace
 
 PROGRAM = str(PROGRAMS / "saving_programs.py")
 
+SECONDS_PER_EVALUATION = 2
+
 NEVER_JOINS = """\
 import torch
 weight = torch.nn.Parameter(torch.ones(1))
@@ -56,6 +58,7 @@ class Estimator(Workspace):
         assert run.returncode == 0, run.stderr
         estimate = json.loads(run.stdout)
         assert {key: estimate[key] for key in expected} == expected
+        return estimate
 
 
 @pytest.fixture
@@ -67,7 +70,12 @@ class TestLoops:
     @needs_pytorch_2_6
     def test_a_loop_gets_the_plan_of_four_machines(self, estimator):
         estimator.assert_estimate(
-            [PROGRAM, "join"], method="sparse", trainedWeights=10, lrFactor=2, stepsPerWorker=20
+            [PROGRAM, "join"],
+            method="sparse",
+            trainedWeights=10,
+            lrFactor=2,
+            stepsPerWorker=20,
+            evaluations=None,
         )
 
     @pytest.mark.slow
@@ -75,7 +83,7 @@ class TestLoops:
     def test_a_short_training_is_ended_before_it_saves(self, estimator):
         run = estimator.trial(PROGRAM, "join", "320")
         assert run.returncode == 1
-        assert "ended its training after 2 steps" in run.stderr
+        assert "ended its training after 2 optimizer steps" in run.stderr
 
     @pytest.mark.slow
     @needs_pytorch_2_6
@@ -115,7 +123,7 @@ class TestFrameworks:
         for name in "finally", "at-exit":
             (estimator.work / name).unlink()
 
-        plan = dict(accumulation=2, recipeAccumulation=8, lrFactor=1, stepsPerWorker=120)
+        plan = dict(accumulation=2, recipeAccumulation=8, lrFactor=1, steps=120, stepsPerWorker=30)
         estimator.assert_estimate([PROGRAM, "trainer"], resumes=False, **plan)
         estimator.assert_estimate([PROGRAM, "trainer", "out/checkpoint-5"], resumes=True)
 
@@ -128,7 +136,28 @@ class TestFrameworks:
 
     @needs("lightning")
     def test_lightning_writes_no_checkpoints_and_no_logs(self, estimator):
-        estimator.assert_estimate([PROGRAM, "lightning"], lrFactor=2, stepsPerWorker=40)
+        estimator.assert_estimate(
+            [PROGRAM, "lightning"], lrFactor=2, stepsPerWorker=40, evaluations=0
+        )
+
+    @pytest.mark.parametrize(
+        "program",
+        [
+            pytest.param("evaluating_trainer", marks=needs("transformers")),
+            pytest.param("validating_lightning", marks=needs("lightning")),
+        ],
+    )
+    def test_one_evaluation_is_timed_and_is_no_part_of_the_steps(self, estimator, program):
+        (estimator.work / "out").mkdir()
+
+        estimate = estimator.assert_estimate([PROGRAM, program], steps=160, evaluations=80)
+
+        assert estimate["alone"]["seconds"]["evaluations"] >= 80 * SECONDS_PER_EVALUATION
+        assert estimate["stepSeconds"] < SECONDS_PER_EVALUATION / 4
+
+    @needs("accelerate")
+    def test_the_short_last_step_of_each_epoch_counts(self, estimator):
+        estimator.assert_estimate([PROGRAM, "five_samples"], steps=1000, stepsPerWorker=250)
 
 
 @pytest.mark.trainers
@@ -149,6 +178,8 @@ class TestYolo:
             f"data={str(data)!r}, imgsz=64, batch=4, nbs=32, epochs=10, plots=False)"
         )
 
-        estimator.assert_estimate(["-c", program], accumulation=2, recipeAccumulation=8)
+        estimator.assert_estimate(
+            ["-c", program], accumulation=2, recipeAccumulation=8, evaluations=11
+        )
 
         assert [path for path in temporary.glob("dpwa-*") if path.is_dir()] == []

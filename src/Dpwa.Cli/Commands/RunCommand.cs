@@ -60,8 +60,7 @@ internal sealed class RunCommand : DpwaCommand
     private readonly Option<bool> _otherData = Flag("--accept-other-data", "Take part in the run even if its data differ.");
     private readonly Option<bool> _anyway =
         Flag("--continue-anyway", "Take part in the run even if its settings, frozen weights or data differ, or it is suspended.");
-    private readonly Option<bool> _estimate =
-        Flag("--estimate", "Measure a few steps of one process, and predict a run on --workers machines (default: 4). Saves nothing.");
+    private readonly EstimateOptions _estimate = new();
     private readonly TorchrunOptions _torchrun = new();
     private readonly JoinOptions _joining;
     private readonly Option<bool> _detach = Flag("--detach", "Run in the background. End the run with 'dpwa stop'.");
@@ -97,7 +96,8 @@ internal sealed class RunCommand : DpwaCommand
         _command.Validators.Add(RejectMisplacedToken);
         Add(_command);
         AddGroup("Workers", _workers, _torchrun.PerMachine, _gpus, _config, _names, _torchrun.Module);
-        AddGroup("Training", _method, _lrFactor, _maxUpload, _otherData, _anyway, _estimate);
+        AddGroup("Training", _method, _lrFactor, _maxUpload, _otherData, _anyway);
+        AddGroup("Before a run", _estimate.All);
         AddGroup("Several machines", _joining.All);
         AddGroup("Processes", _detach, _restart, _grace, _noPin, _noStagger);
         AddGroup("Output", _logs, _verbose, _json);
@@ -105,7 +105,8 @@ internal sealed class RunCommand : DpwaCommand
         Validators.Add(result =>
         {
             if (_typed.Command is []) result.AddError("The program is missing, as in 'dpwa run --workers 2 train.py'.");
-            if (_joining.Problem(result) is { } problem) result.AddError(problem);
+            string? problem = _estimate.Problem(result) ?? (_estimate.IsOn(result) ? null : _joining.Problem(result));
+            if (problem is not null) result.AddError(problem);
             if (result.GetResult(_names) is not { Implicit: false } names) return;
             if (result.GetResult(_workers) is { Implicit: false }) result.AddError("--names and --workers cannot be combined.");
             if (names.Tokens.All(token => token.Value.Trim(' ', ',').Length == 0))
@@ -123,7 +124,7 @@ internal sealed class RunCommand : DpwaCommand
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        if (arguments.GetValue(_estimate)) return await EstimateAsync(arguments, ct);
+        if (_estimate.IsOn(arguments.CommandResult)) return await EstimateAsync(arguments, ct);
         if (arguments.GetValue(_detach) && !arguments.GetValue(_background))
         {
             string[] dashes = _typed.HasDashes ? [LaunchArguments.Dashes] : [];
@@ -155,13 +156,14 @@ internal sealed class RunCommand : DpwaCommand
 
     private Task<int> EstimateAsync(ParseResult arguments, CancellationToken ct)
     {
-        Option[] ofRealRun = [.. _joining.All, _names, _detach, _torchrun.PerMachine];
+        Option[] ofRealRun = [_names, _detach, _torchrun.PerMachine];
         if (ofRealRun.FirstOrDefault(option => arguments.GetResult(option) is { Implicit: false }) is { } conflict)
             throw new LaunchException($"--estimate runs one process on its own, so remove {conflict.Name}.");
 
         // As with a token, neither the options nor a scheduler choose the worker to start.
         LaunchRequest request = Request(arguments, GpuList.Own(), null, isJoining: true);
-        return new TrialRun(request, arguments.GetValue(_workers), arguments.GetValue(_json)).RunAsync(ct);
+        PlannedRun planned = _joining.Plan(arguments, _estimate.Prices(arguments));
+        return new TrialRun(request, planned, arguments.GetValue(_json)).RunAsync(ct);
     }
 
     private static Invitation? InvitationOf(JoinRequest joining, LaunchRequest request)

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Runtime.InteropServices;
 using Dpwa.Cli.Join;
 using Dpwa.Cli.Output;
@@ -16,9 +17,9 @@ namespace Dpwa.Cli.Estimate;
 /// launch are in a temporary folder, so a real run in the same directory keeps its logs.
 /// </remarks>
 /// <param name="request">What to start.</param>
-/// <param name="workers">The planned number of workers; null for that of the configuration, or the default.</param>
+/// <param name="planned">The run to predict.</param>
 /// <param name="printsJson">Whether the result is printed as JSON.</param>
-internal sealed class TrialRun(LaunchRequest request, int? workers, bool printsJson)
+internal sealed class TrialRun(LaunchRequest request, PlannedRun planned, bool printsJson)
 {
     private const int DefaultWorkers = 4;
 
@@ -41,12 +42,12 @@ internal sealed class TrialRun(LaunchRequest request, int? workers, bool printsJ
         try
         {
             using var directory = LogDirectory.Claim(folder.PathOf("logs"), grace: TimeSpan.Zero);
-            WorkerSpec worker = await PlanAsync(directory, folder, ct);
-            WorkerResult result = await RunWorkerAsync(worker, directory, folder);
+            DpwaOptions settings = LoadSettings();
+            WorkerSpec worker = await PlanAsync(settings, directory, folder, ct);
+            (WorkerResult result, TrialReport? report) = await RunWorkerAsync(worker, directory, folder);
             _footer?.Erase();
 
-            var report = TrialReport.In(folder);
-            if (report is { StepSeconds: not null }) return PrintEstimate(new TrialEstimate(report));
+            if (report is { UpdateSeconds: not null }) return PrintEstimate(report, planned.Routes ?? RoutesOf(settings));
             bool hasJoined = directory.Record.Reports?.HasMark(worker.Name, WorkerMark.Joined) is true;
             return PrintFailure(WhyNoEstimate(report, result.ExitCode, hasJoined));
         }
@@ -56,10 +57,20 @@ internal sealed class TrialRun(LaunchRequest request, int? workers, bool printsJ
         }
     }
 
-    private async Task<WorkerSpec> PlanAsync(LogDirectory directory, StateStore folder, CancellationToken ct)
+    private DpwaOptions LoadSettings()
+    {
+        string? file = request.Config ?? ConfigurationFile.Find();
+        return file is null ? new() : ConfigurationReader.Load(file, workers: [], prefersFile: true);
+    }
+
+    /// <summary>Workers that a configuration lists or discovers must reach each other. Any others need a token.</summary>
+    private static PlannedRoute[] RoutesOf(DpwaOptions settings) =>
+        WorkerNames.AllWorkers(settings).Count() > 1 || settings.Discovery is not null ? [PlannedRoute.Direct] : PlannedRun.WithRelay;
+
+    private async Task<WorkerSpec> PlanAsync(DpwaOptions settings, LogDirectory directory, StateStore folder, CancellationToken ct)
     {
         // The last rank also fails a program's own test for rank 0, which usually guards its saves.
-        DpwaOptions options = PlannedOptions();
+        DpwaOptions options = PlannedOptions(settings);
         string config = directory.WriteConfig(options);
         LaunchRequest last = request with { Config = config, Names = [options.Workers[^1].Name], ArePortsChecked = true };
         WorkerSpec worker = (await LaunchPlan.MakeAsync(last, directory, ct)).Workers[0];
@@ -71,12 +82,10 @@ internal sealed class TrialRun(LaunchRequest request, int? workers, bool printsJ
     }
 
     /// <summary>Returns the user's settings with the planned workers. Their addresses are never used.</summary>
-    private DpwaOptions PlannedOptions()
+    private DpwaOptions PlannedOptions(DpwaOptions settings)
     {
-        string? file = request.Config ?? ConfigurationFile.Find();
-        DpwaOptions settings = file is null ? new() : ConfigurationReader.Load(file, workers: [], prefersFile: true);
         string[] names = [.. WorkerNames.AllWorkers(settings).Select(worker => worker.Name)];
-        int count = workers ?? (names.Length > 1 ? names.Length : DefaultWorkers);
+        int count = planned.Workers ?? (names.Length > 1 ? names.Length : DefaultWorkers);
         if (count is < 2 or > WorkerNames.MaxWorkers)
             throw new LaunchException($"With --estimate, --workers is the planned number of machines, from 2 to {WorkerNames.MaxWorkers}.");
 
@@ -86,7 +95,7 @@ internal sealed class TrialRun(LaunchRequest request, int? workers, bool printsJ
         return settings with { Workers = all, Discovery = null, Tls = null, ClusterKey = null };
     }
 
-    private async Task<WorkerResult> RunWorkerAsync(WorkerSpec worker, LogDirectory directory, StateStore folder)
+    private async Task<(WorkerResult, TrialReport?)> RunWorkerAsync(WorkerSpec worker, LogDirectory directory, StateStore folder)
     {
         using var group = new WorkerGroup([worker], Show)
         {
@@ -97,13 +106,17 @@ internal sealed class TrialRun(LaunchRequest request, int? workers, bool printsJ
         };
         List<PosixSignalRegistration> handlers = [.. Signals.Select(signal => PosixSignalRegistration.Create(signal, Interrupt))];
         ShowStatus("");
+        long began = Stopwatch.GetTimestamp();
         Task<IReadOnlyList<WorkerResult>> running = group.RunAsync();
-        await ProcessTree.WaitAsync(() => running.IsCompleted || TrialReport.In(folder) is not null, TimeSpan.MaxValue);
+        await ProcessTree.WaitAsync(() => running.IsCompleted || ReadReport() is not null, TimeSpan.MaxValue);
+        TrialReport? report = ReadReport();
         group.Kill();
         IReadOnlyList<WorkerResult> results = await running;
         await group.Ended;
         handlers.ForEach(handler => handler.Dispose());
-        return results[0];
+        return (results[0], report);
+
+        TrialReport? ReadReport() => TrialReport.In(folder, Stopwatch.GetElapsedTime(began));
 
         void Interrupt(PosixSignalContext context)
         {
@@ -126,10 +139,11 @@ internal sealed class TrialRun(LaunchRequest request, int? workers, bool printsJ
     private void ShowStatus(string lastLine) =>
         _footer?.Draw(["Measuring a few steps of the program…", Ansi.OnOutput.Colour(lastLine, Ansi.Dim)]);
 
-    private int PrintEstimate(TrialEstimate estimate)
+    private int PrintEstimate(TrialReport report, PlannedRoute[] routes)
     {
-        if (printsJson) Json.Print(EstimateJson.Of(estimate));
-        else Console.Out.WriteLine(new EstimateText(estimate, Ansi.OnOutput));
+        TrialEstimate[] estimates = [.. routes.Select(route => new TrialEstimate(report, route))];
+        if (printsJson) Json.Print(EstimateJson.Of(estimates, planned.Prices));
+        else Console.Out.WriteLine(new EstimateText(estimates, planned.Prices, Ansi.OnOutput));
         return ExitCode.Ok;
     }
 
@@ -142,16 +156,16 @@ internal sealed class TrialRun(LaunchRequest request, int? workers, bool printsJ
 
     private string[] WhyNoEstimate(TrialReport? report, int exitCode, bool hasJoined)
     {
-        string needsSteps = $"The trial needs at least {TrialSteps.Required} steps, so let it train longer.";
+        string needsSteps = $"The trial needs at least {TrialSteps.Required} of them, so let it train longer.";
         if (report is not null)
         {
-            string hint = report.StepsTaken == 0 ? "If it resumes a finished run, start it without that checkpoint." : needsSteps;
-            return [$"No estimate: the program ended its training after {Screen.Plural(report.StepsTaken, "step")}.", hint];
+            string hint = report.UpdatesMade == 0 ? "If it resumes a finished run, start it without that checkpoint." : needsSteps;
+            return [$"No estimate: the program ended its training after {Screen.Plural(report.UpdatesMade, "optimizer step")}.", hint];
         }
 
         if (_isInterrupted) return ["No estimate: the trial was interrupted."];
         if (exitCode != 0) return [$"No estimate: the program failed with {ExitCode.Describe(exitCode)}."];
-        if (hasJoined) return [$"No estimate: the program exited before the trial's {TrialSteps.Usual} steps. Let it train longer."];
+        if (hasJoined) return [$"No estimate: the program exited before the trial's {TrialSteps.Usual} optimizer steps. Let it train longer."];
         string howToJoin = ProgramLanguage.Of(request.Command).HowToJoin;
         return ["No estimate: the program never joined a run, so it ran as it does without Dpwa.", howToJoin];
     }

@@ -1,40 +1,51 @@
 using Dpwa.Hosting;
+using Dpwa.Methods.OneWay;
 
 namespace Dpwa.Cli.Estimate;
 
-/// <summary>Answers whether a run will pay off. That needs both a fast enough link and a recipe that suits several workers.</summary>
+/// <summary>Answers whether a run will pay off. That needs a fast enough link, a gain in time, and a recipe that suits it.</summary>
 internal static class Verdict
 {
-    /// <summary>Returns one or two sentences, which name the worst obstacle, and promise a gain only if there is none.</summary>
+    /// <summary>Up to this transfer time, the link costs sparse gossip little.</summary>
+    private const double MaxTransferTimeOfSparse = 130;
+
+    /// <summary>Beyond this transfer time, a method that sends whole models learns less than sparse gossip.</summary>
+    private const double MaxTransferTimeOfOthers = 2;
+
+    /// <summary>A smaller gain in time does not make up for the higher loss.</summary>
+    private const double MinSpeedUp = 1.25;
+
+    /// <summary>Returns an answer that names the worst obstacle, and promises a gain only if there is none.</summary>
     public static string Of(TrialEstimate estimate)
     {
         TrialReport trial = estimate.Trial;
-        PayOffRow[] recipe = [.. PayOff.ForRecipe(trial)];
-        if (recipe.Contains(PayOff.Short))
-            return $"Probably not, because the recipe is too short for {trial.Workers} workers.";
-        if (!estimate.IsSparse)
-            return $"Unknown, because we have measured that only for sparse gossip, not for {trial.Method}.";
+        double maxTransferTime = estimate.IsSparse ? MaxTransferTimeOfSparse : MaxTransferTimeOfOthers;
+        string link = $"an upload of {RoundUp(estimate.MegabitsFor(maxTransferTime)):N0} Mbit/s or more";
+        if (estimate.TransferTime > maxTransferTime)
+        {
+            string answer = estimate.TransferTime > LinkAdvice.MaxTransferTime ? "No" : "Probably not";
+            string remedy = estimate.IsSparse ? "fewer trained weights, as with LoRA" : "--method sparse";
+            return $"{answer}, because the link is too slow. It takes {link}, or {remedy}.";
+        }
 
-        double megabits = RoundUp(estimate.MegabitsFor(PayOff.FastEnough));
-        string link = $"an upload of {megabits:N0} Mbit/s or more";
-        if (trial.MaxUpload is { } limit && estimate.On(limit).TransferTime > PayOff.FastEnough)
-            return $"Probably not, because of your --max-upload. It takes {link}.";
-        if (DoubtAbout(trial, recipe) is { } doubt)
-            return $"Maybe, with {link}. But {doubt}.";
-        return $"Yes, with {link}. In our measurements, four workers then reach the same loss about twice as fast as one.";
+        if (estimate.TimesAlone?.Total < MinSpeedUp * estimate.Times?.Total)
+            return "No, because most of the time is not spent on training steps, and the machines share only those.";
+        if (ExpectedLoss.IsShort(trial) && trial.MaxLrFactor is null)
+            return $"Probably not, because the recipe is too short for {trial.Workers} workers.";
+        return DoubtAbout(trial) is { } doubt ? $"Maybe, with {link}. But {doubt}." : $"Yes, with {link}.";
     }
 
-    private static string? DoubtAbout(TrialReport trial, PayOffRow[] recipe)
+    private static string? DoubtAbout(TrialReport trial)
     {
         if (trial.HasOwnData)
             return "each worker has its own data, and this estimate has seen only those of the last one";
-        if (trial.StepsPerWorker is null)
+        if (trial.UpdatesPerWorker is null)
             return "the length of the recipe is unknown, and a short one gains little";
-        if (recipe.Contains(PayOff.ShortWithSlope))
+        if (ExpectedLoss.IsShort(trial))
             return $"the recipe is short for {trial.Workers} workers";
-        if (recipe.Contains(PayOff.Sgd))
+        if (trial.Optimizer == OptimizerKind.Sgd)
             return "SGD gains less from further workers than Adam";
-        return recipe is [] ? "we have measured no recipe like this one" : null;
+        return ExpectedLoss.MaxPercent(trial) is null ? "the model may be clearly worse" : null;
     }
 
     /// <summary>Rounds up to two significant digits, and to at least 1.</summary>

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
 using System.Net;
+using Dpwa.Cli.Estimate;
 using Dpwa.Cli.Run;
 using Dpwa.Configuration;
 using Dpwa.Ranks;
@@ -65,6 +66,17 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names, 
             (false, false) when All.FirstOrDefault(Has) is { } option => $"{option.Name} requires --invite or --join.",
             _ => null,
         };
+    }
+
+    /// <summary>Returns the run that these options would start, for an estimate. Fewer machines may join than a token allows.</summary>
+    /// <exception cref="DpwaConfigurationException">The token is invalid.</exception>
+    public PlannedRun Plan(ParseResult arguments, Prices prices)
+    {
+        int? count = arguments.GetValue(workers);
+        if (arguments.GetResult(_join) is null)
+            return new PlannedRun(count, arguments.GetValue(_invite) ? PlannedRun.WithInvitation : null, prices);
+        JoinToken token = TokenArgument.Read(arguments.GetValue(_join), "--join");
+        return new PlannedRun(count ?? token.Workers, PlannedRun.WithRelay, prices);
     }
 
     /// <summary>Returns the request; null without --invite and --join.</summary>

@@ -1,21 +1,49 @@
+using Dpwa.FinalMerge;
 using Dpwa.Methods.OneWay;
 using Dpwa.Transport.Streams;
 
 namespace Dpwa.Hosting;
 
-/// <summary>The prediction for one worker on one link.</summary>
-/// <param name="Megabits">The upload of the link, in Mbit/s.</param>
-/// <param name="TransferTime">T; see <see cref="LinkAdvice.TransferTime"/>.</param>
-/// <param name="BytesPerSecond">The worker's upload; null if it is unknown.</param>
-/// <param name="BytesOfRun">Its upload in all of its steps; null if that is unknown.</param>
-internal sealed record LinkTraffic(double Megabits, double TransferTime, double? BytesPerSecond, double? BytesOfRun)
+/// <summary>Specifies how the machines of a planned run connect.</summary>
+internal enum PlannedRoute
 {
-    public double? BytesPerHour => BytesPerSecond * TimeSpan.SecondsPerHour;
+    /// <summary>They are behind NAT. A relay forwards their messages, and keeps the model.</summary>
+    ThroughRelay,
+
+    /// <summary>They reach each other, and also send their messages to a relay that keeps the model.</summary>
+    DirectWithRelay,
+
+    /// <summary>Only the machine that has invited the others accepts connections, and it forwards their messages.</summary>
+    ThroughFirstMachine,
+
+    Direct,
 }
 
-/// <summary>Predicts a run of equal workers that reach each other directly, from a trial that has measured its step.</summary>
-internal sealed class TrialEstimate(TrialReport trial)
+/// <summary>The seconds that the parts of a run take.</summary>
+/// <param name="StartUp">From the command to the first step, plus the time by which the first steps are slower than later ones.</param>
+/// <param name="FirstCopy">The delay while the other machines copy the model of the first.</param>
+/// <param name="Training">All steps.</param>
+/// <param name="Evaluations">All evaluations, of which each machine has as many as one alone; 0 if they are unknown.</param>
+/// <param name="End">The final merge, and the upload of its result to a relay.</param>
+internal sealed record RunTimes(double StartUp, double FirstCopy, double Training, double Evaluations, double End)
 {
+    public double Total => StartUp + FirstCopy + Training + Evaluations + End;
+}
+
+/// <summary>What a run uploads.</summary>
+/// <param name="Machines">The bytes from all machines together.</param>
+/// <param name="Relay">The bytes from the relay.</param>
+internal sealed record RunTraffic(double Machines, double Relay)
+{
+    public double Total => Machines + Relay;
+}
+
+/// <summary>Predicts a run on equal machines that start together, from a trial that has measured its steps.</summary>
+internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
+{
+    /// <summary>The upload of a machine in Mbit/s, unless the run has a limit. A slower one would understate the traffic.</summary>
+    public const double UsualUpload = 1000;
+
     private const double BytesPerMegabit = 1e6 / 8;
 
     /// <summary>The memory for queued updates and for the residuals of the final merge, as benchmarks/memory.py measures it.</summary>
@@ -24,40 +52,100 @@ internal sealed class TrialEstimate(TrialReport trial)
     /// <summary>The memory of the engine's threads and buffers, whatever the model.</summary>
     private const double EngineBytes = 45e6;
 
-    private static readonly double[] UsualLinks = [20, 100, 1000];
+    /// <summary>The time in which the workers agree on the end, and shut down.</summary>
+    private const double SecondsToEnd = 3;
 
     public TrialReport Trial => trial;
 
-    public double StepSeconds => trial.StepSeconds!.Value;
+    public PlannedRoute Route => route;
 
-    /// <summary>The duration of the training, without its start and its evaluations; null if it is unknown.</summary>
-    public double? Seconds => trial.StepsPerWorker * StepSeconds;
+    public bool HasRelay => route is PlannedRoute.ThroughRelay or PlannedRoute.DirectWithRelay;
 
     public bool IsSparse => trial.Method == GossipMethods.Sparse;
 
     /// <summary>The additional host memory of a worker at its peak, mostly its anchor; null unless the method is sparse gossip.</summary>
     public double? HostBytes => IsSparse ? trial.ModelBytes + UpdateBytesPerWeight * trial.Weights + EngineBytes : null;
 
-    /// <summary>Three usual links and the run's upload limit, from the slowest to the fastest.</summary>
-    public IReadOnlyList<LinkTraffic> Links
+    /// <summary>T at the run's upload; see <see cref="LinkAdvice.TransferTime"/>.</summary>
+    public double TransferTime => LinkAdvice.TransferTime(trial.Weights, bytesPerStep: LinkRate * UpdateSeconds);
+
+    /// <summary>The times of one machine that trains on the same samples; null if the length of the run is unknown.</summary>
+    public RunTimes? TimesAlone => Times is { } all ? all with { FirstCopy = 0, Training = Workers * all.Training, End = 0 } : null;
+
+    /// <summary>The times of the run; null if its length is unknown.</summary>
+    public RunTimes? Times => trial.UpdatesPerWorker is { } updates
+        ? new RunTimes(trial.StartUpSeconds, FirstCopySeconds, updates * UpdateSeconds, EvaluationSeconds, EndSeconds)
+        : null;
+
+    /// <summary>The upload in one second of the training; null for a custom method.</summary>
+    /// <remarks>A worker sends what its method wants, or else what the link of the busiest machine carries.</remarks>
+    public RunTraffic? TrafficPerSecond
     {
         get
         {
-            IEnumerable<double> rates = trial.MaxUpload is { } limit ? UsualLinks.Where(rate => rate < limit).Append(limit) : UsualLinks;
-            return [.. rates.Select(On)];
+            if (trial.BytesPerUpdate is not { } bytes)
+                return null;
+            (double busiest, double machines, double relay) = CopiesOfMessages;
+            double usableRate = IsSparse ? SendingRate.UsualUtilization * LinkRate : LinkRate;
+            double rate = Math.Min(bytes / UpdateSeconds, usableRate / busiest);
+            return new RunTraffic(machines * rate, relay * rate);
         }
     }
 
-    /// <summary>Returns the upload in Mbit/s at which the weights take so many steps to send.</summary>
-    public double MegabitsFor(double transferTime) => On(megabits: 1).TransferTime / transferTime;
-
-    /// <summary>Returns the prediction for a link. A worker sends what its method wants, or else what the link carries.</summary>
-    public LinkTraffic On(double megabits)
+    /// <summary>The upload of the whole run; null if its length or its method is unknown.</summary>
+    public RunTraffic? Traffic
     {
-        double linkRate = megabits * BytesPerMegabit;
-        double transferTime = LinkAdvice.TransferTime(trial.Weights, bytesPerStep: linkRate * StepSeconds);
-        double usableRate = IsSparse ? SendingRate.UsualUtilization * linkRate : linkRate;
-        double? rate = trial.BytesPerStep is { } wanted ? Math.Min(wanted / StepSeconds, usableRate) : null;
-        return new LinkTraffic(megabits, transferTime, rate, rate * Seconds);
+        get
+        {
+            if (TrafficPerSecond is not { } rate || Times is not { } times)
+                return null;
+            double betweenWorkers = Peers * (trial.ModelBytes + ContributionBytes);
+            double toRelay = HasRelay ? RelayCopies(times) * trial.ModelBytes : 0;
+            double forwarded = route == PlannedRoute.ThroughRelay ? betweenWorkers : 0;
+            return new RunTraffic(rate.Machines * times.Training + betweenWorkers + toRelay, rate.Relay * times.Training + forwarded);
+        }
     }
+
+    private int Workers => trial.Workers;
+
+    private int Peers => Workers - 1;
+
+    private double UpdateSeconds => trial.UpdateSeconds!.Value;
+
+    private double EvaluationSeconds => trial.Evaluations is { } evaluations ? evaluations.Count * evaluations.Seconds : 0;
+
+    /// <summary>The bytes per second that a machine can upload.</summary>
+    private double LinkRate => (trial.MaxUpload ?? UsualUpload) * BytesPerMegabit;
+
+    private double SecondsPerModel => trial.ModelBytes / LinkRate;
+
+    /// <summary>What a worker sends to the saver in the final merge.</summary>
+    private double ContributionBytes => IsSparse ? BlockCodec.ResidualBytesPerWeight * trial.Weights : trial.ModelBytes;
+
+    /// <summary>The first machine trains while it sends the copies, so the run loses only the others' share of that time.</summary>
+    private double FirstCopySeconds => (HasRelay ? Workers : Peers) * SecondsPerModel * Peers / Workers;
+
+    private double EndSeconds => SecondsToEnd + ContributionBytes / LinkRate + (HasRelay ? SecondsPerModel : 0);
+
+    /// <summary>How often the messages of one worker's size leave the busiest machine, all machines, and the relay.</summary>
+    private (double Busiest, double Machines, double Relay) CopiesOfMessages => (route, IsSparse) switch
+    {
+        // Sparse gossip sends each message to all peers, and whoever forwards it makes the copies.
+        (PlannedRoute.ThroughRelay, true) => (1, Workers, Workers * Peers),
+        (PlannedRoute.DirectWithRelay, true) => (Workers, Workers * Workers, 0),
+        (PlannedRoute.ThroughFirstMachine, true) => (Peers * Peers, Workers * Peers, 0),
+        (PlannedRoute.Direct, true) => (Peers, Workers * Peers, 0),
+
+        // The other methods send each message to one peer. The first machine passes on those that are not for itself.
+        (PlannedRoute.ThroughRelay, false) => (1, Workers, Workers),
+        (PlannedRoute.ThroughFirstMachine, false) => (Peers, 2 * Peers, 0),
+        _ => (1, Workers, 0),
+    };
+
+    /// <summary>Returns the upload in Mbit/s at which the weights take so many updates to send.</summary>
+    public double MegabitsFor(double transferTime) => TransferTime * LinkRate / BytesPerMegabit / transferTime;
+
+    /// <summary>A relay takes the first and the final model. Unless sparse gossip keeps its copy current, it takes one each minute.</summary>
+    private double RelayCopies(RunTimes times) =>
+        2 + (IsSparse ? 0 : Math.Floor(times.Training / Math.Max(TimeSpan.SecondsPerMinute, 4 * SecondsPerModel)));
 }

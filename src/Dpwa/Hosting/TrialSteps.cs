@@ -54,6 +54,9 @@ internal sealed class TrialSteps
         }
     }
 
+    /// <summary>The time that all steps would have taken if those of the warm-up were as fast as the others.</summary>
+    public TimeSpan TimeWhenWarm => _lastEndedAt - _warmUpEndedAt + WarmUp * (Duration ?? TimeSpan.Zero);
+
     private TimeSpan Median => _durations.Order().ElementAt(_durations.Count / 2);
 
     private int LongSteps

@@ -39,11 +39,11 @@ internal static class MethodFactory
     public static bool ReadsSharedMemory(DpwaOptions options, ParameterLayout layout) =>
         options.CustomMethod is null && GossipMethods.Resolve(options, layout.PayloadLength) is GossipMethods.AdPsgd or GossipMethods.Pull;
 
-    /// <summary>Returns a worker's upload in a step if no link limits it; null for a custom method.</summary>
+    /// <summary>Returns the size of a worker's messages in a step, each once, if no link limits it; null for a custom method.</summary>
     /// <remarks>For the methods that send whole models, it is an upper bound, because a busy peer refuses an exchange.</remarks>
-    public static double? EstimateBytesPerStep(string method, ParameterLayout layout, int workers) => method switch
+    public static double? EstimateMessageBytes(string method, ParameterLayout layout, int workers) => method switch
     {
-        GossipMethods.Sparse => (workers - 1) * EstimateSparsePacket(layout, workers),
+        GossipMethods.Sparse => EstimateSparsePacket(layout, workers),
 
         // A worker offers one swap in each step, and gets one offer on average.
         GossipMethods.AdPsgd => 2.0 * layout.PayloadLength,

@@ -85,15 +85,31 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaLedgers ledgers, Da
         }
     }
 
+    /// <summary>The mean part of a full batch that a step has, because the last step of each epoch may be short.</summary>
+    public double MeanShareOfBatch
+    {
+        get
+        {
+            bool countsStepsPerWorker = Request is { Unit: LengthUnit.Steps, WorkersPerStep: null };
+            if (Request is not { Data: DataKind.Divided, Samples: > 0, StepsWithRepeats: 0 } || countsStepsPerWorker)
+                return 1;
+            double fullSteps = (double)Request.Samples / Request.Batch;
+            return fullSteps / Math.Ceiling(fullSteps);
+        }
+    }
+
     /// <summary>A recipe that counts epochs of common data was written for one process, unless it says otherwise.</summary>
     private double SplitOfPlan =>
         Request is { WorkersPerStep: null, Unit: LengthUnit.Epochs, Data: not DataKind.Own } ? 1 : WorkersPerStep;
+
+    /// <summary>The steps of all workers if each had a full batch.</summary>
+    private double FullSteps => Steps > 0 && MeanShareOfBatch < 1 ? (double)Ledger.Plan.Total / Ledger.Plan.Batch : Steps * WorkersPerStep;
 
     /// <summary>Returns the number of global steps in which the workers read this many samples.</summary>
     public double StepsFor(long samples) => samples / WorkersPerStep / Ledger.Plan.Batch;
 
     /// <summary>Returns the steps that each of so many equal workers takes; 0 if they are not known.</summary>
-    public double StepsPerWorker(int workers) => Math.Ceiling(Steps * WorkersPerStep / workers - 1e-6);
+    public double StepsPerWorker(int workers) => Math.Ceiling(FullSteps / MeanShareOfBatch / workers - 1e-6);
 
     /// <summary>Sets the <see cref="Request"/>, and returns it as it applies to this worker.</summary>
     public PlanRequest Begin(PlanRequest request)

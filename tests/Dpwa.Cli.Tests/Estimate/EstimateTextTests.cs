@@ -1,5 +1,4 @@
 using System.Text.Json;
-using System.Text.RegularExpressions;
 using Dpwa.Cli.Estimate;
 using Dpwa.Cli.Output;
 using Dpwa.Cli.Tests.Support;
@@ -8,20 +7,25 @@ using Dpwa.Tests.Shared;
 
 namespace Dpwa.Cli.Tests.Estimate;
 
-public sealed partial class EstimateTextTests
+public sealed class EstimateTextTests
 {
+    private static readonly Prices Rented = new(PerHour: 0.40, PerGigabyte: 0.01);
+
     private static readonly TrialReport Lora = new()
     {
-        StepSeconds = 0.42,
+        UpdateSeconds = 0.42,
+        StartUpSeconds = 55,
+        Evaluations = new(Count: 12, Seconds: 25),
         Workers = 4,
         Weights = 40_000_000,
         ModelBytes = 160_000_000,
         Method = "sparse",
-        BytesPerStep = 2_450_000,
-        StepsPerWorker = 6000,
+        BytesPerUpdate = 820_000,
+        Steps = 6000,
+        UpdatesPerWorker = 6000,
         Accumulation = 2,
         RecipeAccumulation = 8,
-        RecipeStepsPerStep = 1,
+        RecipeStepsPerUpdate = 1,
         Optimizer = OptimizerKind.Adam,
         LrFactor = 1,
         CautiousLrFactor = 1,
@@ -32,27 +36,29 @@ public sealed partial class EstimateTextTests
         ["lora"] = Lora,
         ["short"] = Lora with
         {
-            StepSeconds = 1.5,
+            UpdateSeconds = 1.5,
             Weights = 1_200_000_000,
             ModelBytes = 2_400_000_000,
-            BytesPerStep = 32_000_000,
+            BytesPerUpdate = 11_000_000,
             MaxUpload = 50,
             Resumes = true,
-            StepsPerWorker = 150,
+            Evaluations = null,
+            Steps = 600,
+            UpdatesPerWorker = 150,
             Accumulation = 1,
             RecipeAccumulation = 1,
-            RecipeStepsPerStep = 4,
+            RecipeStepsPerUpdate = 4,
             LrFactor = 2,
             MaxLrFactor = 5,
         },
         ["two-calls"] = new()
         {
-            StepSeconds = 0.004,
+            UpdateSeconds = 0.004,
             Workers = 2,
             Weights = 21_840,
             ModelBytes = 87_360,
             Method = "dpwa",
-            BytesPerStep = 87_360,
+            BytesPerUpdate = 87_360,
             LrFactor = 1,
         },
     };
@@ -63,7 +69,7 @@ public sealed partial class EstimateTextTests
     [InlineData("two-calls")]
     public void The_estimate_fits_into_80_columns(string name)
     {
-        string text = TextOf(Trials[name]);
+        string text = TextOf(Trials[name], name == "short" ? new Prices() : Rented);
 
         Snapshot.Matches($"estimate-{name}", text);
         Assert.All(text.Split('\n'), line => Assert.InRange(line.Length, 0, 80));
@@ -71,61 +77,82 @@ public sealed partial class EstimateTextTests
 
     [Fact]
     public void The_estimate_is_available_as_json() => Snapshot.Matches(
-        "json-estimate", EstimateJson.Of(new TrialEstimate(Lora)).ToJsonString(new JsonSerializerOptions { WriteIndented = true }));
+        "json-estimate", EstimateJson.Of(EstimatesOf(Lora), Rented).ToJsonString(new JsonSerializerOptions { WriteIndented = true }));
 
     [Fact]
-    public void The_rows_are_those_of_the_guide()
+    public void The_expected_losses_are_those_of_the_guide() => Assert.All(ExpectedLoss.Rows, row =>
     {
-        string[][] tables = [.. Guide().Split("\n\n").Where(part => part.StartsWith('|')).Select(table => table.Trim().Split('\n'))];
-        IEnumerable<string[]> rows = tables.SelectMany(lines => lines.Skip(2)).Select(CellsOf);
-
-        Assert.Equal(PayOff.All.Select(row => (row.Case, row.Expect)), rows.Select(cells => (cells[0], cells[^1])));
-    }
+        string withMany = row.WithMany is { } percent ? $"{percent} %" : "not measured";
+        Assert.Contains($"| {row.Recipe} | {row.WithFew} % | {withMany} |", Guide());
+    });
 
     [Fact]
-    public void The_guide_shows_the_output_as_it_is() => Assert.Contains(TextOf(Lora).Split("\n\nIs the link")[0], Guide());
-
-    [Theory]
-    [InlineData(1, "up to 1")]
-    [InlineData(130, "up to 130")]
-    [InlineData(131, "up to 1,000")]
-    [InlineData(1001, "above 1,000")]
-    public void A_transfer_time_selects_its_row(double transferTime, string row) =>
-        Assert.Equal(row, PayOff.ForLink(new TrialEstimate(Lora), new LinkTraffic(20, transferTime, null, null))!.Case);
+    public void The_guide_shows_the_output_as_it_is() => Assert.Contains(TextOf(Lora, Rented).Split("\n\nYour program")[0], Guide());
 
     [Fact]
-    public void The_verdict_promises_a_gain_only_if_both_the_link_and_the_recipe_allow_it()
+    public void The_verdict_promises_a_gain_only_if_the_link_the_time_and_the_recipe_allow_it()
     {
-        TrialReport[] trials =
+        (TrialReport Trial, string Start)[] cases =
         [
-            Lora with { MaxUpload = 24 },
-            Lora with { MaxUpload = 20 },
-            Lora with { StepsPerWorker = 150 },
-            Lora with { StepsPerWorker = 150, MaxLrFactor = 5 },
-            Lora with { StepsPerWorker = null },
-            Lora with { Optimizer = OptimizerKind.Sgd },
-            Lora with { StepsPerWorker = 150, HasOwnData = true },
-            Lora with { Method = "ad-psgd" },
+            (Lora with { MaxUpload = 24 }, "Yes, with an upload of 24 Mbit/s"),
+            (Lora with { MaxUpload = 20 }, "Probably not, because the link"),
+            (Lora with { MaxUpload = 2 }, "No, because the link"),
+            (Lora with { Method = "ad-psgd" }, "Probably not, because the link"),
+            (Lora with { Evaluations = new(Count: 600, Seconds: 60) }, "No, because most of the time"),
+            (Lora with { UpdatesPerWorker = 150, Evaluations = null }, "Probably not, because the recipe"),
+            (Lora with { UpdatesPerWorker = 150, Evaluations = null, MaxLrFactor = 5 }, "Maybe"),
+            (Lora with { UpdatesPerWorker = null }, "Maybe"),
+            (Lora with { Optimizer = OptimizerKind.Sgd }, "Maybe"),
+            (Lora with { Optimizer = OptimizerKind.None }, "Maybe"),
+            (Lora with { HasOwnData = true }, "Maybe"),
+            (Lora with { Workers = 9 }, "Maybe"),
         ];
 
-        IEnumerable<string> firstWords = trials.Select(trial => Verdict.Of(new TrialEstimate(trial)).Split(' ', ',')[0]);
+        Assert.All(cases, one => Assert.StartsWith(one.Start, Verdict.Of(EstimatesOf(one.Trial)[0])));
+    }
 
-        Assert.Equal(["Yes", "Probably", "Probably", "Maybe", "Maybe", "Maybe", "Maybe", "Unknown"], firstWords);
-        Assert.All(trials[1..], trial => Assert.DoesNotContain("twice", TextOf(trial)));
+    [Theory]
+    [InlineData(2, 1, 1, 6)]
+    [InlineData(2, 1, 2, 6)]
+    [InlineData(3, 1, 3, 6)]
+    [InlineData(3, 2, 8, 3)]
+    [InlineData(4, 16, 16, 6)]
+    [InlineData(8, 1, 4, 6)]
+    [InlineData(8, 1, 2, 10)]
+    public void AdamW_gets_a_verdict_for_its_workers_with_any_accumulation(int workers, int own, int ofRecipe, int percent)
+    {
+        string text = TextOf(Lora with { Workers = workers, Accumulation = own, RecipeAccumulation = ofRecipe }, Rented);
+
+        Assert.Contains("  Yes, with", text);
+        Assert.Contains($"With {workers} workers, expect a loss up to {percent} % higher", text);
+        Assert.DoesNotContain("four", text);
     }
 
     [Fact]
-    public void Sgd_gets_its_own_row() => Assert.Equal(
-        ["It uses SGD."], PayOff.ForRecipe(Lora with { Optimizer = OptimizerKind.Sgd }).Select(row => row.Case));
+    public void Evaluations_are_said_to_be_left_out_only_if_their_number_is_unknown()
+    {
+        Assert.Contains("out evaluations", Unwrapped(Lora with { Evaluations = null }));
+        Assert.DoesNotContain("evaluation", Unwrapped(Lora with { Evaluations = new(Count: 0, Seconds: 0) }));
 
-    private static string TextOf(TrialReport trial) => new EstimateText(new TrialEstimate(trial), new Ansi(isOn: false)).ToString();
+        static string Unwrapped(TrialReport trial) => TextOf(trial, Rented).Replace('\n', ' ');
+    }
 
-    private static string Guide() =>
-        File.ReadAllText(Path.Combine(Repository.Root, "docs", "guides", "will-it-pay-off.md")).ReplaceLineEndings("\n");
+    [Fact]
+    public void Each_machine_and_each_gigabyte_has_its_price()
+    {
+        Assert.Equal(2.4, Rented.Of(machines: 4, seconds: 5400)!.Value, tolerance: 1e-9);
+        Assert.Equal(0.05, Rented.Of(new RunTraffic(Machines: 2e9, Relay: 3e9))!.Value, tolerance: 1e-9);
+        Assert.Null(new Prices(PerHour: 1).Of(new RunTraffic(Machines: 2e9, Relay: 3e9)));
+    }
 
-    private static string[] CellsOf(string row) =>
-        Link().Replace(row, "$1").Replace("`", "").Trim('|').Split('|', StringSplitOptions.TrimEntries);
+    private static TrialEstimate[] EstimatesOf(TrialReport trial)
+    {
+        PlannedRoute[] routes = trial.Method == GossipMethods.Pull ? [PlannedRoute.Direct] : PlannedRun.WithRelay;
+        return [.. routes.Select(route => new TrialEstimate(trial, route))];
+    }
 
-    [GeneratedRegex(@"\[([^\]]+)\]\([^)]+\)")]
-    private static partial Regex Link();
+    private static string TextOf(TrialReport trial, Prices prices) =>
+        new EstimateText(EstimatesOf(trial), prices, new Ansi(isOn: false)).ToString();
+
+    private static string Guide() => Repository.Read("docs/guides/will-it-pay-off.md");
 }

@@ -21,8 +21,34 @@ public sealed class TrialRunTests : CommandTest
         JsonNode estimate = JsonNode.Parse(dpwa.OutputText)!;
         Assert.Equal("sparse", (string?)estimate["method"]);
         Assert.Equal((5, 1000, 200), ((int)estimate["workers"]!, (int)estimate["trainedWeights"]!, (int)estimate["stepsPerWorker"]!));
+        Assert.Equal(["throughRelay", "directWithRelay"], RoutesOf(estimate));
         Assert.Equal(["checkpoint"], Files);
         Assert.Equal("trained", File.ReadAllText(Folder["checkpoint"]));
+    }
+
+    [Fact]
+    public async Task The_options_of_the_real_run_choose_the_workers_and_how_they_connect()
+    {
+        string token = (await DpwaAsync("token", "--workers", "3", "127.0.0.1:1")).OutputText.Trim();
+        Folder.Write("two.yaml", "workers: [{name: a, host: 127.0.0.1, port: 1}, {name: b, host: 127.0.0.1, port: 2}]");
+
+        JsonNode joined = await EstimateAsync("--join", token);
+        JsonNode invited = await EstimateAsync("--invite", "--workers", "6");
+        JsonNode listed = await EstimateAsync("--config", "two.yaml");
+
+        Assert.Equal((3, 6, 2), ((int)joined["workers"]!, (int)invited["workers"]!, (int)listed["workers"]!));
+        Assert.Equal(["throughRelay", "directWithRelay"], RoutesOf(joined));
+        Assert.Equal(["throughFirstMachine", "direct"], RoutesOf(invited));
+        Assert.Equal(["direct"], RoutesOf(listed));
+    }
+
+    [Fact]
+    public async Task A_price_without_an_estimate_starts_nothing()
+    {
+        Command dpwa = await DpwaAsync("run", "--price", "1", "--", "touch", "started");
+
+        Assert.Contains("--price requires --estimate", dpwa.ErrorText);
+        Assert.Empty(Files);
     }
 
     [Fact]
@@ -31,7 +57,7 @@ public sealed class TrialRunTests : CommandTest
         Command dpwa = await DpwaAsync("run", "--estimate", "--", "sh", "-c", $"dotnet '{DpwaProcess.Worker}' hoard 2; touch next");
 
         Assert.Equal(1, dpwa.ExitCode);
-        Assert.Contains("ended its training after 2 steps", dpwa.ErrorText);
+        Assert.Contains("ended its training after 2 optimizer steps", dpwa.ErrorText);
         Assert.Empty(Files);
     }
 
@@ -61,9 +87,9 @@ public sealed class TrialRunTests : CommandTest
     }
 
     [Theory]
-    [InlineData("--join")]
     [InlineData("--detach")]
-    [InlineData("--invite", "--workers", "2")]
+    [InlineData("--names", "w1")]
+    [InlineData("--price", "-1")]
     [InlineData("--workers", "1")]
     public async Task Options_that_do_not_fit_a_trial_are_refused(params string[] options)
     {
@@ -72,5 +98,14 @@ public sealed class TrialRunTests : CommandTest
         Assert.Equal(2, dpwa.ExitCode);
         Assert.Contains(options[0], dpwa.ErrorText);
         Assert.Empty(Files);
+    }
+
+    private static IEnumerable<string?> RoutesOf(JsonNode estimate) => estimate["routes"]!.AsArray().Select(one => (string?)one!["route"]);
+
+    private async Task<JsonNode> EstimateAsync(params string[] options)
+    {
+        Command dpwa = await DpwaAsync(["run", "--estimate", "--json", .. options, "--", "dotnet", DpwaProcess.Worker, "hoard", "1000"]);
+        Assert.True(dpwa.ExitCode == 0, dpwa.ErrorText);
+        return JsonNode.Parse(dpwa.OutputText)!;
     }
 }

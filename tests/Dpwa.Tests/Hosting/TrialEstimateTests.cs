@@ -53,9 +53,9 @@ public sealed class TrialEstimateTests
     [Fact]
     public void The_transfer_time_follows_the_formula_of_the_guide()
     {
-        var estimate = new TrialEstimate(new TrialReport { Method = GossipMethods.Sparse, Weights = 40_000_000, StepSeconds = 0.5 });
+        var trial = new TrialReport { Method = GossipMethods.Sparse, Weights = 40_000_000, UpdateSeconds = 0.5, MaxUpload = 20 };
 
-        Assert.Equal([128, 25.6, 2.56], estimate.Links.Select(link => Math.Round(link.TransferTime, 6)));
+        Assert.Equal(128, new TrialEstimate(trial, PlannedRoute.Direct).TransferTime, tolerance: 1e-6);
     }
 
     /// <summary>Returns the estimate of a worker's upload, divided by the mean upload of a run with its final merge.</summary>
@@ -71,11 +71,16 @@ public sealed class TrialEstimateTests
         var trial = new TrialReport
         {
             Method = method,
-            StepSeconds = RandomWalks.StepTime.TotalSeconds,
-            StepsPerWorker = Steps,
-            BytesPerStep = MethodFactory.EstimateBytesPerStep(method, layout, workers),
+            Workers = workers,
+            Weights = weights,
+            MaxUpload = megabits,
+            UpdateSeconds = RandomWalks.StepTime.TotalSeconds,
+            UpdatesPerWorker = Steps,
+            BytesPerUpdate = MethodFactory.EstimateMessageBytes(method, layout, workers),
         };
-        double estimate = new TrialEstimate(trial).On(megabits).BytesOfRun!.Value;
+
+        // These workers start in the same instant, so none copies the model, and its size is left out.
+        double estimate = new TrialEstimate(trial, PlannedRoute.Direct).Traffic!.Total / workers;
 
         using var fleet = new RandomWalks(workers, layout)
         {

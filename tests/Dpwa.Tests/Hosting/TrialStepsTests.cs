@@ -13,6 +13,7 @@ public sealed class TrialStepsTests
         Take(60, 20, 5, 1, 9, 1, 1);
 
         Assert.Equal(TimeSpan.FromSeconds(1), _steps.Duration);
+        Assert.Equal(TimeSpan.FromSeconds(15), _steps.TimeWhenWarm);
         Assert.False(_steps.AreEnough);
     }
 

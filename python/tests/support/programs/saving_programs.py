@@ -3,6 +3,7 @@
 import atexit
 import signal
 import sys
+import time
 from pathlib import Path
 
 import torch
@@ -18,6 +19,8 @@ class Net(torch.nn.Module):
         self.layer = torch.nn.Linear(4, 2)
 
     def forward(self, inputs, labels=None):
+        if not self.training:
+            time.sleep(2)  # SECONDS_PER_EVALUATION of the test
         return {"loss": self.layer(self.frozen(inputs)).square().mean()}
 
 
@@ -39,6 +42,15 @@ def with_trainer(net, checkpoint=None):
     trainer.save_model()
 
 
+def with_evaluating_trainer(net):
+    from transformers import Trainer, TrainingArguments
+
+    args = TrainingArguments(
+        "out", use_cpu=True, num_train_epochs=2, eval_strategy="steps", eval_steps=2
+    )
+    Trainer(net, args, train_dataset=SAMPLES, eval_dataset=SAMPLES[:8]).train()
+
+
 def with_repeats(net):
     """Trains on each batch for three steps, as GRPO does with num_iterations=3."""
     from transformers import Trainer, TrainingArguments
@@ -52,7 +64,7 @@ def with_repeats(net):
     Repeating(net, args, train_dataset=SAMPLES).train()
 
 
-def with_lightning(net):
+def with_lightning(net, validation=None, **options):
     import lightning as L
 
     class Module(L.LightningModule):
@@ -65,12 +77,42 @@ def with_lightning(net):
             self.log("loss", loss)
             return loss
 
+        def validation_step(self, batch):
+            self.net(**batch)
+
         def configure_optimizers(self):
             return torch.optim.SGD(net.layer.parameters(), 0.01)
 
     checkpoint = L.pytorch.callbacks.ModelCheckpoint("out", every_n_train_steps=1, save_last=True)
-    trainer = L.Trainer(accelerator="cpu", max_epochs=2, log_every_n_steps=1, callbacks=checkpoint)
-    trainer.fit(Module(), DataLoader(SAMPLES, 8))
+    trainer = L.Trainer(
+        accelerator="cpu", max_epochs=2, log_every_n_steps=1, callbacks=checkpoint, **options
+    )
+    trainer.fit(Module(), DataLoader(SAMPLES, 8), validation)
+
+
+def with_validating_lightning(net):
+    with_lightning(net, DataLoader(SAMPLES[:8], 8), val_check_interval=2, num_sanity_val_steps=0)
+
+
+def with_five_samples(net):
+    """DreamBooth's recipe: each epoch has a step of four samples, and one of one."""
+    from accelerate import Accelerator
+
+    accelerator = Accelerator(cpu=True, gradient_accumulation_steps=4)
+    optimizer = torch.optim.AdamW(net.layer.parameters())
+    net, optimizer, loader = accelerator.prepare(net, optimizer, DataLoader(SAMPLES[:5]))
+    max_train_steps = 1000
+    global_step = 0
+    for _ in range(500):
+        for batch in loader:
+            with accelerator.accumulate(net):
+                accelerator.backward(net(**batch)["loss"])
+                optimizer.step()
+                optimizer.zero_grad()
+            if accelerator.sync_gradients:
+                global_step += 1
+            if global_step >= max_train_steps:
+                break
 
 
 def with_join(net, batch_size="8"):

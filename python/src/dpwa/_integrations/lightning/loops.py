@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Callable
 from ..._data import share_of
 from ..counters import EPOCH_TOLERANCE, Count, in_step, moved, shifted
 from ..session import Session
+from ..trial import TimedEvaluation
 from . import internals
 from .accumulation import DividedAccumulation
 from .internals import Fetcher
@@ -72,6 +73,7 @@ class RunLoops:
         self._epoch = 0
         self._epoch_start_step = 0
         self._is_validation_due = False
+        self._trial_validation = TimedEvaluation.in_trial(self._count_validations())
 
         # The work of this worker alone.
         self._previous_batch_index = -1
@@ -171,6 +173,8 @@ class RunLoops:
     # Batches.
 
     def _run_batch(self, run: Callable[[Fetcher], None], fetcher: Fetcher) -> None:
+        if self._trial_validation:
+            self._trial_validation.end()
         follows_epochs = self._follows is Follows.STEPS_AND_EPOCHS
         if follows_epochs and fetcher.done:
             # A fast worker exhausts its loader before the run's epoch ends, and needs another pass.
@@ -283,9 +287,25 @@ class RunLoops:
     def _should_validate(self, decide: Callable[[Fetcher], bool], fetcher: Fetcher) -> bool:
         """Replaces Lightning's test for a multiple of the interval, which a step may jump over."""
         trainer = self._trainer
+        if self._trial_validation:
+            return self._trial_validation.begin()
         if internals.validation_interval(trainer) is None or trainer.should_stop:
             return decide(fetcher)
         return self._is_validation_due and internals.validates_in_this_epoch(trainer)
+
+    def _count_validations(self) -> int | None:
+        """Returns the validations of the whole training, or ``None`` if they are unknown."""
+        trainer = self._trainer
+        if not trainer.enable_validation:
+            return 0
+        interval = internals.validation_interval(trainer)
+        if not (interval and self._feed.steps_per_epoch and self._session.core.position.has_plan):
+            return None
+        epochs = self._training.steps / self._feed.steps_per_epoch
+        if trainer.check_val_every_n_epoch is None:
+            return int(epochs * trainer.num_training_batches / interval)
+        per_epoch = trainer.num_training_batches // interval
+        return int(epochs / trainer.check_val_every_n_epoch * per_epoch)
 
     def _has_passed_validation(self, batches_before: int) -> bool:
         interval = internals.validation_interval(self._trainer)

@@ -277,6 +277,7 @@ def maybe_log_save_evaluate(
     run = worker.run
     run.progress.overwrite_loss(tr_loss)
     with worker.showing_whole_accumulation():
+        run.progress.evaluate_if_trial()
         original(tr_loss, *args, **kwargs)
         run.history.publish_if_grown(len(trainer.state.log_history))
 

@@ -12,7 +12,6 @@ import contextlib
 import copy
 import glob
 import json
-import os
 import secrets
 import tempfile
 import zipfile
@@ -28,6 +27,7 @@ from ..._native.log import LOGGER
 from ..._patches.members import replaced
 from ..._process import machine
 from ...training import Training
+from .. import trial
 from . import atomic
 
 MARKER = ".dpwa.json"
@@ -80,8 +80,7 @@ class RunFolder:
         #: The arguments by which YOLO names a folder. It overwrites them with its choice.
         self._naming = copy.copy(trainer.args)
         # A trial is killed, so only its launcher can delete the folder.
-        trial_folder = os.environ.get("DPWA_TRIAL")
-        self._temporary = tempfile.TemporaryDirectory(prefix="dpwa-yolo-", dir=trial_folder)
+        self._temporary = tempfile.TemporaryDirectory(prefix="dpwa-yolo-", dir=trial.FOLDER)
         self._private = Path(self._temporary.name).resolve() / self._usual_path().name
         #: The run's ID, once this worker has been in the run folder.
         self._run = ""

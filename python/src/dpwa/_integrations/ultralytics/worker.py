@@ -21,6 +21,7 @@ from ..._training.resumption import KEY
 from ..history import History, HistoryPart
 from ..overrides import Function
 from ..session import LoopEnd, Session
+from ..trial import TimedEvaluation
 from . import arguments, console, epochs, internals
 from .callbacks import Callbacks
 from .folder import RunFolder
@@ -42,6 +43,7 @@ class YoloWorker:
     _history: History
     _patience: float
     _first_epoch: int
+    _trial_validation: TimedEvaluation | None
 
     def __init__(self, trainer: BaseTrainer) -> None:
         require_members(trainer)
@@ -129,12 +131,17 @@ class YoloWorker:
             self._begin_epoch()
         elif event == "on_train_batch_start":
             self._steps.begin_batch()
+        elif event == "on_train_batch_end":
+            self._validate_if_trial()
         elif event == "on_fit_epoch_end" and not self._session.training.done:
             self._history.publish()
 
     def _begin(self, run_callbacks: Function) -> None:
         trainer = self._trainer
         self._patience = trainer.stopper.patience
+        # YOLO always validates the last epoch, and then once more the best model.
+        validations = 1 + (trainer.epochs if trainer.args.val else 1)
+        self._trial_validation = TimedEvaluation.in_trial(validations)
         resumed_epoch = trainer.start_epoch
         self._join(resumed_epoch)
         run_epoch = min(self._session.training.epoch, trainer.epochs - 1)
@@ -248,11 +255,17 @@ class YoloWorker:
         On a GPU, YOLO converts it to float16 and back in inference mode. That would leave tensors
         to which the final merge cannot write.
         """
-        if self._loader.skips_epoch:
+        trial = self._trial_validation
+        if self._loader.skips_epoch or (trial and not trial.begin()):
             return self._trainer.metrics, None
         average = self._trainer.ema
         with replaced(average, "ema", copy.deepcopy(average.ema)):
             return original()
+
+    def _validate_if_trial(self) -> None:
+        if self._trial_validation:
+            self._trainer.validate()
+            self._trial_validation.end()
 
     def handle_nan_recovery(self, original: Function, epoch: int) -> bool:
         """Never reloads last.pt, because the engine has already restored a model with a NaN."""
