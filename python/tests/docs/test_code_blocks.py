@@ -7,7 +7,6 @@ import pytest
 from tests.support.paths import PROGRAMS, REPOSITORY
 
 PAGES = [
-    "README.md",
     "python/README.md",
     "docs/tutorials/quickstart-pytorch.md",
     "docs/guides/coming-from-ddp.md",

@@ -47,7 +47,7 @@ internal sealed class EstimateTable(IReadOnlyList<TrialEstimate> estimates, Pric
     {
         yield return Row("  Upload of all machines", "", estimate => Numbers.Bytes(TrafficOf(estimate)?.Machines));
         if (estimates[0].HasRelay)
-            yield return Row("  Upload of the relay", "", estimate => TrafficOf(estimate)?.Relay is > 0 and var bytes ? Numbers.Bytes(bytes) : "");
+            yield return Row("  Upload of the relay", "", estimate => Numbers.Bytes(TrafficOf(estimate)?.Relay));
     }
 
     private IEnumerable<string> Costs()

@@ -45,7 +45,7 @@ internal static class ExpectedLoss
         if (RowOf(trial) is not { } row)
             return $"Dpwa does not adapt this optimizer to {workers}, so expect a higher loss than from one process.";
         if (MaxPercent(trial) is not { } percent)
-            return $"With {workers}, the loss may be more than {row.WithMany ?? row.WithFew} % higher than from one process. Try fewer first.";
+            return $"With {workers}, the loss may be more than {row.WithMany ?? row.WithFew} % higher than from one process.";
         return $"With {workers}, expect a loss up to {percent} % higher than from one process, and more for a classifier's short run."
             + AdviseFactor(trial);
     }

@@ -165,7 +165,7 @@ internal sealed class TrialRun(LaunchRequest request, PlannedRun planned, bool p
 
         if (_isInterrupted) return ["No estimate: the trial was interrupted."];
         if (exitCode != 0) return [$"No estimate: the program failed with {ExitCode.Describe(exitCode)}."];
-        if (hasJoined) return [$"No estimate: the program exited before the trial's {TrialSteps.Usual} optimizer steps. Let it train longer."];
+        if (hasJoined) return [$"No estimate: the program exited before {TrialSteps.Usual} optimizer steps. Let it train longer."];
         string howToJoin = ProgramLanguage.Of(request.Command).HowToJoin;
         return ["No estimate: the program never joined a run, so it ran as it does without Dpwa.", howToJoin];
     }

@@ -145,7 +145,7 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
     /// <summary>Returns the upload in Mbit/s at which the weights take so many updates to send.</summary>
     public double MegabitsFor(double transferTime) => TransferTime * LinkRate / BytesPerMegabit / transferTime;
 
-    /// <summary>A relay takes the first and the final model. Unless sparse gossip keeps its copy current, it takes one each minute.</summary>
+    /// <summary>A relay takes the first and the final model. Without sparse gossip, it also takes one each minute.</summary>
     private double RelayCopies(RunTimes times) =>
         2 + (IsSparse ? 0 : Math.Floor(times.Training / Math.Max(TimeSpan.SecondsPerMinute, 4 * SecondsPerModel)));
 }

@@ -10,7 +10,7 @@ namespace Dpwa.Hosting;
 internal sealed record TrialEvaluations(int Count, double Seconds);
 
 /// <summary>The measurements of a trial's worker, and the engine's plan for a run of all workers.</summary>
-/// <remarks>An <i>update</i> is a step of a worker's optimizer. If the accumulation is divided, a step of the program has several.</remarks>
+/// <remarks>An <i>update</i> is a step of a worker's optimizer. With a divided accumulation, a program's step has several.</remarks>
 internal sealed record TrialReport
 {
     private const string Entry = "report.json";
