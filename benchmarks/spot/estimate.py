@@ -74,7 +74,7 @@ class Run:
         create = [*DPWA, "token", "--workers", str(self._options.workers), RELAY]
         token = output_of(create, self._folder / "token").strip()
         self._start(self._internet.server, "relay", [*DPWA, "relay", token, "--keep", "runs"])
-        self._wait_for_word("relay", "dpwa")
+        self._wait_for_word("relay", "listens")
         return token
 
     def invite(self, arguments: list[str]) -> str:
