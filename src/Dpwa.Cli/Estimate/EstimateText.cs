@@ -73,7 +73,7 @@ internal sealed partial class EstimateText(IReadOnlyList<TrialEstimate> estimate
         string evaluations = _trial.Evaluations is null ? "evaluations, " : "";
         List<string> sentences =
         [
-            $"This assumes machines like this one{relay} and uploads of {upload}.",
+            $"This assumes machines like this one that start together{relay} and uploads of {upload}.",
             $"It leaves out {evaluations}checkpoints and the rest of the program after its training.",
         ];
         if (!_estimate.IsSparse) sentences.Add("The traffic is an upper bound.");

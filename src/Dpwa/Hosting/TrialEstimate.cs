@@ -21,13 +21,13 @@ internal enum PlannedRoute
 
 /// <summary>The seconds that the parts of a run take.</summary>
 /// <param name="StartUp">From the command to the first step, plus the time by which the first steps are slower than later ones.</param>
-/// <param name="FirstCopy">The delay while the other machines copy the model of the first.</param>
+/// <param name="FirstCopy">The upload of the first model to a relay. The machines train meanwhile.</param>
 /// <param name="Training">All steps.</param>
 /// <param name="Evaluations">All evaluations, of which each machine has as many as one alone; 0 if they are unknown.</param>
 /// <param name="End">The final merge, and the upload of its result to a relay.</param>
 internal sealed record RunTimes(double StartUp, double FirstCopy, double Training, double Evaluations, double End)
 {
-    public double Total => StartUp + FirstCopy + Training + Evaluations + End;
+    public double Total => StartUp + Math.Max(FirstCopy, Training + Evaluations) + End;
 }
 
 /// <summary>What a run uploads.</summary>
@@ -38,7 +38,8 @@ internal sealed record RunTraffic(double Machines, double Relay)
     public double Total => Machines + Relay;
 }
 
-/// <summary>Predicts a run on equal machines that start together, from a trial that has measured its steps.</summary>
+/// <summary>Predicts a run on equal machines from a trial that has measured its steps.</summary>
+/// <remarks>The machines start together and with the same weights, so none has to copy the model of another.</remarks>
 internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
 {
     /// <summary>The upload of a machine in Mbit/s, unless the run has a limit. A slower one would understate the traffic.</summary>
@@ -54,6 +55,10 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
 
     /// <summary>The time in which the workers agree on the end, and shut down.</summary>
     private const double SecondsToEnd = 3;
+
+    // Heartbeats, acknowledgments and the headers of TCP and TLS for each peer, as benchmarks/spot/estimate.py measures them.
+    private const double OverheadPerSecond = 2000;
+    private const double OverheadPerUpdate = 400;
 
     public TrialReport Trial => trial;
 
@@ -77,9 +82,9 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
         ? new RunTimes(trial.StartUpSeconds, FirstCopySeconds, updates * UpdateSeconds, EvaluationSeconds, EndSeconds)
         : null;
 
-    /// <summary>The upload in one second of the training; null for a custom method.</summary>
+    /// <summary>The method's messages in one second of the training; null for a custom method.</summary>
     /// <remarks>A worker sends what its method wants, or else what the link of the busiest machine carries.</remarks>
-    public RunTraffic? TrafficPerSecond
+    public RunTraffic? MessagesPerSecond
     {
         get
         {
@@ -92,6 +97,18 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
         }
     }
 
+    /// <summary>The whole upload in one second of the training; null for a custom method.</summary>
+    public RunTraffic? TrafficPerSecond
+    {
+        get
+        {
+            if (MessagesPerSecond is not { } messages)
+                return null;
+            double overhead = Workers * Peers * (OverheadPerSecond + OverheadPerUpdate / UpdateSeconds);
+            return new RunTraffic(messages.Machines + overhead, messages.Relay + ForwardedOf(overhead));
+        }
+    }
+
     /// <summary>The upload of the whole run; null if its length or its method is unknown.</summary>
     public RunTraffic? Traffic
     {
@@ -99,10 +116,9 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
         {
             if (TrafficPerSecond is not { } rate || Times is not { } times)
                 return null;
-            double betweenWorkers = Peers * (trial.ModelBytes + ContributionBytes);
+            double toSaver = Peers * ContributionBytes;
             double toRelay = HasRelay ? RelayCopies(times) * trial.ModelBytes : 0;
-            double forwarded = route == PlannedRoute.ThroughRelay ? betweenWorkers : 0;
-            return new RunTraffic(rate.Machines * times.Training + betweenWorkers + toRelay, rate.Relay * times.Training + forwarded);
+            return new RunTraffic(rate.Machines * times.Training + toSaver + toRelay, rate.Relay * times.Training + ForwardedOf(toSaver));
         }
     }
 
@@ -122,8 +138,7 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
     /// <summary>What a worker sends to the saver in the final merge.</summary>
     private double ContributionBytes => IsSparse ? BlockCodec.ResidualBytesPerWeight * trial.Weights : trial.ModelBytes;
 
-    /// <summary>The first machine trains while it sends the copies, so the run loses only the others' share of that time.</summary>
-    private double FirstCopySeconds => (HasRelay ? Workers : Peers) * SecondsPerModel * Peers / Workers;
+    private double FirstCopySeconds => HasRelay ? SecondsPerModel / (1 - CopyPriority.Floor) : 0;
 
     private double EndSeconds => SecondsToEnd + ContributionBytes / LinkRate + (HasRelay ? SecondsPerModel : 0);
 
@@ -144,6 +159,8 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
 
     /// <summary>Returns the upload in Mbit/s at which the weights take so many updates to send.</summary>
     public double MegabitsFor(double transferTime) => TransferTime * LinkRate / BytesPerMegabit / transferTime;
+
+    private double ForwardedOf(double bytes) => route == PlannedRoute.ThroughRelay ? bytes : 0;
 
     /// <summary>A relay takes the first and the final model. Without sparse gossip, it also takes one each minute.</summary>
     private double RelayCopies(RunTimes times) =>

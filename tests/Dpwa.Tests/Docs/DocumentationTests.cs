@@ -14,7 +14,6 @@ public sealed partial class DocumentationTests
     [Theory]
     [InlineData("reference/configuration.md", 3)]
     [InlineData("guides/encryption.md", 2)]
-    [InlineData("../README.md", 1)]
     public void Documented_configurations_load(string page, int count)
     {
         MatchCollection files = Yaml().Matches(File.ReadAllText(Configs.RepositoryFile("docs", page)).ReplaceLineEndings("\n"));

@@ -58,6 +58,38 @@ public sealed class TrialEstimateTests
         Assert.Equal(128, new TrialEstimate(trial, PlannedRoute.Direct).TransferTime, tolerance: 1e-6);
     }
 
+    [Fact]
+    public void A_relay_makes_the_copies_that_machines_with_open_ports_make_themselves()
+    {
+        var trial = new TrialReport { Method = GossipMethods.Sparse, Workers = 4, UpdateSeconds = 1, BytesPerUpdate = 1000 };
+
+        RunTraffic?[] messages = [.. Enum.GetValues<PlannedRoute>().Select(route => new TrialEstimate(trial, route).MessagesPerSecond)];
+
+        Assert.Equal([new(4000, 12_000), new(16_000, 0), new(12_000, 0), new(12_000, 0)], messages);
+    }
+
+    [Fact]
+    public void A_short_run_on_a_slow_link_waits_for_the_first_and_the_final_copy()
+    {
+        var trial = new TrialReport
+        {
+            Method = GossipMethods.Sparse,
+            Workers = 2,
+            ModelBytes = 300_000_000,
+            MaxUpload = 8,
+            StartUpSeconds = 20,
+            UpdateSeconds = 1,
+            UpdatesPerWorker = 100,
+            BytesPerUpdate = 0,
+        };
+
+        var estimate = new TrialEstimate(trial, PlannedRoute.ThroughRelay);
+
+        Assert.Equal(20 + 200, estimate.TimesAlone!.Total);
+        Assert.Equal(20 + 400 + 300, estimate.Times!.Total, tolerance: 5);
+        Assert.Equal(600e6, estimate.Traffic!.Machines, tolerance: 1e6);
+    }
+
     /// <summary>Returns the estimate of a worker's upload, divided by the mean upload of a run with its final merge.</summary>
     private static double EstimateOverRun(
         string method, int workers, int weights, double megabits, int statistics = 2, double latency = 0.01)
@@ -72,15 +104,12 @@ public sealed class TrialEstimateTests
         {
             Method = method,
             Workers = workers,
-            Weights = weights,
             MaxUpload = megabits,
             UpdateSeconds = RandomWalks.StepTime.TotalSeconds,
-            UpdatesPerWorker = Steps,
             BytesPerUpdate = MethodFactory.EstimateMessageBytes(method, layout, workers),
         };
-
-        // These workers start in the same instant, so none copies the model, and its size is left out.
-        double estimate = new TrialEstimate(trial, PlannedRoute.Direct).Traffic!.Total / workers;
+        double perSecond = new TrialEstimate(trial, PlannedRoute.Direct).MessagesPerSecond!.Total / workers;
+        double estimate = perSecond * Steps * RandomWalks.StepTime.TotalSeconds;
 
         using var fleet = new RandomWalks(workers, layout)
         {

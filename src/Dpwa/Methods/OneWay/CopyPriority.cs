@@ -10,7 +10,7 @@ namespace Dpwa.Methods.OneWay;
 internal sealed class CopyPriority(PinnedSnapshots pins)
 {
     /// <summary>The share of the upload that gossip keeps.</summary>
-    private const double Floor = 0.25;
+    public const double Floor = 0.25;
 
     /// <summary>The multiple of the copies' rate that gossip gives up, so that they can become faster.</summary>
     private const double Headroom = 3;
