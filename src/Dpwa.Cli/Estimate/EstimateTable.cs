@@ -36,7 +36,7 @@ internal sealed class EstimateTable(IReadOnlyList<TrialEstimate> estimates, Pric
         if (_alone is null) yield break;
         yield return TimeRow("Start-up", times => times.StartUp);
         yield return TimeRow("Training", times => times.Training);
-        if (estimates[0].HasRelay) yield return TimeRow("  meanwhile, a first copy", times => times.FirstCopy);
+        if (estimates[0].HasRelay) yield return TimeRow("First copy (background)", times => times.FirstCopy);
         if (_trial.Evaluations is { Count: > 0 and var count })
             yield return TimeRow(Screen.Plural(count, "evaluation"), times => times.Evaluations);
         yield return TimeRow(estimates[0].HasRelay ? "Final merge and upload" : "Final merge", times => times.End);
