@@ -14,7 +14,7 @@ namespace Dpwa.Native;
 /// <summary>Implements the functions of <c>dpwa.h</c>. Exceptions never reach the caller.</summary>
 internal static unsafe partial class Exports
 {
-    private const int Version = 29;
+    private const int Version = 30;
 
     /// <summary>How long a call blocks before it returns <see cref="Status.Pending"/>. Python handles Ctrl-C only between calls.</summary>
     private static readonly TimeSpan MaxWait = TimeSpan.FromMilliseconds(200);

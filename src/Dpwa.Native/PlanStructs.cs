@@ -24,6 +24,7 @@ internal struct NativePlan
     public int RecipeAccumulation;
     public long OwnDataSize;
     public long StepsWithRepeats;
+    public long ProgramSteps;
     public int HasReward;
 
     /// <exception cref="ArgumentException">A member is invalid.</exception>
@@ -38,6 +39,7 @@ internal struct NativePlan
             Accumulation = (Accumulation, RecipeAccumulation),
             OwnDataSize = Math.Clamp(OwnDataSize, 0, TrainingPlan.MaxSamples),
             StepsWithRepeats = StepsWithRepeats,
+            ProgramSteps = Math.Clamp(ProgramSteps, 0, TrainingPlan.MaxSamples),
             HasReward = HasReward != 0,
             Shards = Shards,
             Prefetch = Prefetch,

@@ -19,7 +19,7 @@
 extern "C" {
 #endif
 
-#define DPWA_ABI 29
+#define DPWA_ABI 30
 
 enum dpwa_status {
   DPWA_OK = 0,
@@ -228,6 +228,7 @@ typedef struct dpwa_plan {
   int32_t recipe_accumulation; /* the same before you have divided them among the workers */
   int64_t own_data_size;       /* with DPWA_COUNTED: the size of this worker's own dataset, which weights its steps; otherwise, 0 */
   int64_t steps_with_repeats;  /* the steps that your program counts if it takes several for each drawn batch; otherwise, 0 */
+  int64_t program_steps;       /* for the output: the length of the run as your program counts its steps; 0 if it uses dpwa_position */
   int32_t has_reward;          /* 1: the program maximizes a reward, so the summary leaves out its loss */
 } dpwa_plan;
 

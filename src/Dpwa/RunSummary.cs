@@ -70,7 +70,7 @@ public enum Contribution
 /// heartbeat are missing.
 /// </summary>
 /// <param name="Name">The name of the worker.</param>
-/// <param name="Steps">The number of steps that the worker took.</param>
+/// <param name="Steps">The number of the worker's own optimizer steps, which the text of a summary calls updates.</param>
 /// <param name="Samples">
 /// The number of samples in those steps, or 0 if the loop did not use <c>Batches</c>.
 /// </param>

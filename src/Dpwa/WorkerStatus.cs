@@ -2,6 +2,7 @@ using System.Text.Json;
 using System.Text.Json.Serialization;
 using Dpwa.Configuration;
 using Dpwa.Monitoring;
+using Dpwa.Progress;
 
 namespace Dpwa;
 
@@ -40,6 +41,13 @@ internal sealed record WorkerStatus
 
     /// <summary>The number of steps that this worker has started.</summary>
     public long Step { get; init; }
+
+    /// <summary>The position of the run in the program's own steps, or null if the loop has no plan.</summary>
+    public ProgramStep? RunStep { get; init; }
+
+    /// <summary>The step that the program counts. Without a plan, it counts those of this worker.</summary>
+    [JsonIgnore]
+    public long ShownStep => RunStep?.Number ?? Step;
 
     /// <summary>The phase of training that the worker is in.</summary>
     public WorkerPhase Phase { get; init; }

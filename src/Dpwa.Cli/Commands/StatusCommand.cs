@@ -18,7 +18,8 @@ internal sealed class StatusCommand : DpwaCommand
 
     private const string Legend = """
 
-        clock               a worker's estimate of the mean step count of all workers
+        updates             a worker's own optimizer steps
+        clock               its estimate of the mean updates per worker
         score               how well its peers reach it, from 10 (failing) to 1000
         consensus distance  how far the workers' models are from their average
         """;
@@ -77,7 +78,7 @@ internal sealed class StatusCommand : DpwaCommand
         if (ClusterDecision.Of(view) is { Count: > 0 } decisions)
             console.Write(new Rows(Text.Empty, DecisionLines.Full(decisions), Text.Empty));
         if (view.Progress is { } progress)
-            console.Write(new Rows(progress.Line(Math.Min(BarLength, console.Profile.Width - ClusterProgress.TextWidth))));
+            console.Write(new Rows(progress.Line(console.Profile.Width, BarLength)));
         console.WriteLine(
             isStarting ? "The workers are starting or exiting: 'dpwa run' is active, but no worker is listening." : Summary(view));
         if (view.Running.Any()) console.MarkupLineInterpolated($"[dim]{Legend}[/]");
@@ -97,7 +98,7 @@ internal sealed class StatusCommand : DpwaCommand
 
     private static bool IsNotListening(WorkerView worker) => worker is { State: WatchState.Waiting, IsAbsent: true };
 
-    /// <summary>Returns a line such as <c>4 of 4 workers running, consensus distance 0.12, clock spread 1.5 steps.</c></summary>
+    /// <summary>Returns a line such as <c>4 of 4 workers running, consensus distance 0.12, clock spread 1.5 updates.</c></summary>
     private static string Summary(ClusterView view)
     {
         string text = view.Headline;
@@ -108,7 +109,7 @@ internal sealed class StatusCommand : DpwaCommand
             if (view.Running.Any(worker => worker.Status!.Decisions.Method == GossipMethods.Sparse)) text += " (published weights)";
         }
 
-        if (view.ClockSpread is { } steps) text += $", clock spread {Numbers.Show(steps)} steps";
+        if (view.ClockSpread is { } spread) text += $", clock spread {Numbers.Show(spread)} updates";
         return $"{text}.";
     }
 
@@ -139,6 +140,6 @@ internal sealed class StatusCommand : DpwaCommand
         int failures = worker.News.Count(exchange => exchange.Outcome.IsFailure());
         if (failures * 20 <= worker.News.Count) return null;
         if (worker is not { Status: { } status, LastFailure: { Reason: { } reason } last }) return null;
-        return $"an exchange failed {Words.Duration(status.Now - last.At)} ago, at step {Numbers.Count(last.Step)}: {reason}.";
+        return $"an exchange failed {Words.Duration(status.Now - last.At)} ago: {reason}.";
     }
 }

@@ -163,7 +163,7 @@ internal sealed class HistoryRecorder
         ["name"] = worker.Endpoint.Name,
         ["state"] = Json.Word(worker.State),
         ["condition"] = worker.Condition,
-        ["step"] = worker.Status?.Step,
+        ["step"] = worker.Status?.ShownStep,
         ["clock"] = worker.Status?.Clock,
         ["loss"] = worker.Status?.Loss,
         ["steps"] = worker.StepsPerSecond,

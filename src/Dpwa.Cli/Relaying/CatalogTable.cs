@@ -31,7 +31,8 @@ internal static class CatalogTable
         ["state"] = NameOf(run.State),
         ["workers"] = run.Workers,
         ["progress"] = run.HasProgress ? run.Progress : null,
-        ["steps"] = run.HasSteps ? run.Steps : null,
+        ["step"] = run.HasProgramStep ? run.ProgramStep : null,
+        ["updates"] = run.HasSteps ? run.Steps : null,
         ["bytes"] = run.Bytes,
         ["ageSeconds"] = run.HasAgeSeconds ? run.AgeSeconds : null,
     }));
@@ -41,7 +42,7 @@ internal static class CatalogTable
         Table table = new Table().Border(TableBorder.None);
         foreach (string header in (string[])["run", "state"])
             table.AddColumn(Column(header, Justify.Left));
-        foreach (string header in (string[])["workers", "progress", "steps", "size", "weights"])
+        foreach (string header in (string[])["workers", "progress", "step", "size", "weights"])
             table.AddColumn(Column(header, Justify.Right));
         foreach (RunListing run in list.Runs)
         {
@@ -50,12 +51,19 @@ internal static class CatalogTable
                 new Text(NameOf(run.State), StyleOf(run.State)),
                 new Text(run.Workers > 0 ? $"{run.Workers}" : Numbers.Unknown),
                 new Text(run.HasProgress ? $"{Math.Floor(100 * run.Progress)} %" : Numbers.Unknown),
-                new Text(Numbers.Count(run.HasSteps ? run.Steps : null)),
+                new Text(StepOf(run)),
                 new Text(run.HasAgeSeconds ? Numbers.Bytes(run.Bytes) : Numbers.Unknown),
                 new Text(run.HasAgeSeconds ? Age(run.AgeSeconds) : Numbers.Unknown));
         }
 
         return table;
+    }
+
+    /// <summary>The relay knows the program's step only if the program has declared the length of the run.</summary>
+    private static string StepOf(RunListing run)
+    {
+        if (run.HasProgramStep) return Numbers.Count(run.ProgramStep);
+        return run.HasSteps ? $"{Numbers.Count(run.Steps)} updates" : Numbers.Unknown;
     }
 
     private static TableColumn Column(string header, Justify alignment) =>

@@ -51,7 +51,7 @@ internal sealed class RelayMetrics : IDisposable
         Gauge state = factory.CreateGauge("dpwa_relay_run_state", "1 for the present state of the run.", RunLabel, "state");
         Gauge workers = OfRun("workers", "Workers that are connected to the relay.");
         Gauge progress = OfRun("progress", "Progress of the saved model, from 0 to 1.");
-        Gauge steps = OfRun("steps", "Steps of all workers in the saved model.");
+        Gauge steps = OfRun("steps", "Updates of all workers in the saved model.");
         Gauge size = OfRun("size_bytes", "Size of all files of the run.");
         Gauge age = OfRun("save_age_seconds", "Time since the model was saved.");
         Counter failed = factory.CreateCounter("dpwa_relay_run_failed_saves_total", "Failed saves of the model.", RunLabel);

@@ -1,4 +1,5 @@
 using Dpwa.Cli.Output;
+using Dpwa.Progress;
 using Spectre.Console;
 
 namespace Dpwa.Cli.Watch;
@@ -8,10 +9,13 @@ namespace Dpwa.Cli.Watch;
 /// <param name="SecondsLeft">The estimated time until the plan is complete; null if it is not known, or nobody trains.</param>
 internal sealed record ClusterProgress(double Done, double? SecondsLeft)
 {
-    /// <summary>The columns that the longest usual text needs beside the bar.</summary>
-    public const int TextWidth = 27;
+    /// <summary>The columns that the longest usual percentage and time need beside the bar.</summary>
+    private const int TextWidth = 27;
 
     private const int ShortestBar = 10;
+
+    /// <summary>The position in the program's own steps, or null.</summary>
+    public ProgramStep? Step { get; init; }
 
     /// <summary>The recent loss of all workers, or null.</summary>
     public double? Loss { get; init; }
@@ -61,17 +65,28 @@ internal sealed record ClusterProgress(double Done, double? SecondsLeft)
         WorkerStatus? trainer = Array.Find(planned, worker => worker is { Phase: WorkerPhase.Training, SecondsLeft: not null });
         return new(done, done < 1 ? trainer?.SecondsLeft : null)
         {
+            Step = planned[0].RunStep,
             Workers = trainer?.RunWorkers,
             Loss = planned[0].RunLoss,
             Samples = planned[0].RunSamples,
         };
     }
 
-    /// <summary>Returns a line with a bar of this length, and the text. A bar that is too short to read is left out.</summary>
-    public Markup Line(int length)
+    /// <summary>Returns a line of at most this width, with a bar and the text. A bar that is too short to read is left out.</summary>
+    public Markup Line(int width, int longestBar = int.MaxValue)
     {
         string text = $"[bold]{Percent}[/]";
+        int room = width - TextWidth;
+        if (Step is { } step)
+        {
+            // The text gets the room of the last step, so that the bar keeps its length.
+            int stepWidth = $", {step with { Number = Math.Max(step.Number, step.Total) }}".Length;
+            if (stepWidth <= room) text += $", {step}";
+            room -= stepWidth;
+        }
+
         if (TimeLeft is { } left) text += $", {left}";
+        int length = Math.Min(room, longestBar);
         if (length < ShortestBar) return new(text);
 
         // The two parts differ in thickness too, for terminals without colours.

@@ -32,7 +32,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     /// <summary>Workers that start within this time of each other count as having started together.</summary>
     private static readonly TimeSpan StartupSkew = TimeSpan.FromSeconds(5);
 
-    /// <summary>The worker's step after a state transfer.</summary>
+    /// <summary>The worker's own step after a state transfer, which tells one transfer from the next.</summary>
     public long Step { get; init; }
 
     public long DiscardedSteps { get; init; }
@@ -110,7 +110,7 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
         return Kind switch
         {
             DecisionKind.Rejection => $"{workers} reject{s} the model of {Peer} as an outlier",
-            DecisionKind.StateTransfer => $"{workers} copied the model of {Peer} at step {Numbers.Count(Step)}{DescribeDiscarded()}",
+            DecisionKind.StateTransfer => $"{workers} copied the model of {Peer}{DescribeDiscarded()}",
             DecisionKind.Isolation => $"{workers} loaded new weights and average{s} only with peers that did the same",
             DecisionKind.NonIid => $"{workers} detect{s} non-IID data",
             DecisionKind.Waiting => $"{workers} wait{s} for fast exchanges to finish",
@@ -137,15 +137,15 @@ internal sealed record Decision(DecisionKind Kind, string? Peer = null)
     private string DescribeDiscarded() => DiscardedSteps switch
     {
         <= 0 => "",
-        1 => ", discarding 1 step",
-        _ => $", discarding {Numbers.Count(DiscardedSteps)} steps",
+        1 => ", discarding 1 update",
+        _ => $", discarding {Numbers.Count(DiscardedSteps)} updates",
     };
 
     private string Figures(bool isOne)
     {
         if (StepsPerVisit == 0) return "";
         string subject = isOne ? "it" : "each";
-        string interval = StepsPerVisit == 1 ? "per step" : $"in {Numbers.Count(StepsPerVisit)} steps";
+        string interval = StepsPerVisit == 1 ? "per update" : $"in {Numbers.Count(StepsPerVisit)} updates";
         return $": {subject} visits every block of the model at least once {interval}, and publishes up to {Numbers.Bytes(SendRate)}/s";
     }
 

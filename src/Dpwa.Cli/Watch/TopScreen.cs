@@ -107,8 +107,7 @@ internal sealed class TopScreen : IDisposable
         // Decisions get a quarter of the screen at most. The important ones come first.
         IRenderable[] decisions = [.. DecisionLines.Short(ClusterDecision.Of(view), width).Take(height / 4)];
         if (decisions.Length > 0) decisions = [Text.Empty, .. decisions];
-        IRenderable[] progress =
-            view.Progress is { } plan && width >= NarrowestFigures ? [plan.Line(width - ClusterProgress.TextWidth)] : [];
+        IRenderable[] progress = view.Progress is { } plan && width >= NarrowestFigures ? [plan.Line(width)] : [];
 
         int freeLines = height - HeadLines - progress.Length - TableHead - decisions.Length - 2;
         int[] rows = ChooseWorkers(view, freeLines - MinEvents);
@@ -181,7 +180,7 @@ internal sealed class TopScreen : IDisposable
         foreach ((int column, int after) in columns)
             grid.AddColumn(new GridColumn { Width = column, NoWrap = true, Padding = new(0, 0, after, 0) });
         bool hasSamples = view.SamplesPerSecond is not null;
-        string rate = hasSamples ? "samples/s" : "steps/s";
+        string rate = hasSamples ? "samples/s" : "updates/s";
         grid.AddRow([
             .. Figure("consensus distance", "distance", one => one.ConsensusDistance),
             .. Figure("mean loss", "loss", one => one.MeanLoss),

@@ -41,10 +41,14 @@ internal static class WorkerTable
         {
             IsOptional = true,
         },
-        new("step", Priority: 2, worker => Numbers.Count(worker.Status?.Step)),
-        new("clock", Priority: 9, worker => worker.Status?.Clock.ToString("#,0.0") ?? Numbers.Unknown),
+        new("step", Priority: 2, worker => Numbers.Count(worker.Status?.ShownStep)),
+        new("updates", Priority: 9, worker => Numbers.Count(worker.Status is { RunStep: not null } status ? status.Step : null))
+        {
+            IsOptional = true,
+        },
+        new("clock", Priority: 10, worker => worker.Status?.Clock.ToString("#,0.0") ?? Numbers.Unknown),
         new("loss", Priority: 3, worker => Numbers.Show(worker.Status?.Loss)) { Curve = worker => worker.Status?.Loss },
-        new("steps/s", Priority: 4, worker => Numbers.Show(worker.StepsPerSecond))
+        new("updates/s", Priority: 4, worker => Numbers.Show(worker.StepsPerSecond))
         {
             Curve = worker => worker.StepsPerSecond,
             IsRate = true,

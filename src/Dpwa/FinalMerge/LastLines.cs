@@ -9,6 +9,9 @@ namespace Dpwa.FinalMerge;
 /// <remarks>A healthy run has four lines, which fit into 80 columns behind the launcher's prefix. Each problem adds a warning.</remarks>
 internal static class LastLines
 {
+    /// <summary>The word for the optimizer steps of single workers, which are not the steps that the program counts.</summary>
+    public const string Updates = "updates";
+
     /// <summary>Below this ratio of throughputs, the other workers were hardly worth it, and the user is told why.</summary>
     private const double GoodRatio = 1.2;
 
@@ -114,6 +117,9 @@ internal static class LastLines
         }
     }
 
+    /// <summary>Returns the word for what the summary counts.</summary>
+    public static string UnitOf(RunSummary run) => run.PlannedSamples + run.SamplesRead > 0 && run.Unit != "steps" ? run.Unit : Updates;
+
     private static string Times(RunSummary run)
     {
         string training = $"{Words.Duration(run.Duration - run.StartupTime)} of training";
@@ -164,16 +170,17 @@ internal static class LastLines
 
     private static string Coverage(RunSummary run)
     {
-        string verb = run.Unit == "steps" ? "taken" : "read";
-        long? unread = run.Unit == "steps" ? run.PlannedSamples - run.SamplesRead : run.SamplesUnread;
+        string unit = UnitOf(run);
+        string verb = unit == Updates ? "made" : "read";
+        long? unread = unit == Updates ? run.PlannedSamples - run.SamplesRead : run.SamplesUnread;
         if (unread is null)
-            return Invariant($"{run.SamplesRead:N0} {run.Unit} counted, coverage unknown");
+            return Invariant($"{run.SamplesRead:N0} {unit} counted, coverage unknown");
         if (unread > 0)
-            return Invariant($"{run.SamplesRead:N0} of {run.PlannedSamples:N0} {run.Unit} {verb}");
+            return Invariant($"{run.SamplesRead:N0} of {run.PlannedSamples:N0} {unit} {verb}");
 
         double repeated = (double)run.SamplesReadTwice / run.SamplesRead;
         string repeats = repeated < MinRepeatedShare ? "" : Invariant($", and {100 * repeated:0} % again");
-        return $"all {run.Unit} {verb}{repeats}";
+        return $"all {unit} {verb}{repeats}";
     }
 
     private static IEnumerable<string> Absences(RunSummary run)
@@ -208,6 +215,4 @@ internal static class LastLines
     private static string Pull(RunSummary run) => run.KeptAs is "" ? "dpwa pull TOKEN" : $"dpwa pull TOKEN --run {run.KeptAs}";
 
     private static WorkerShare[] Trainers(RunSummary run) => [.. run.Workers.Where(worker => worker.Steps > 0)];
-
-    private static string UnitOf(RunSummary run) => run.SamplesRead > 0 ? run.Unit : "steps";
 }

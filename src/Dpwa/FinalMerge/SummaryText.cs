@@ -16,7 +16,7 @@ internal static class SummaryText
             yield break;
 
         bool hasPlan = run.PlannedSamples + run.SamplesRead > 0;
-        string unit = hasPlan ? run.Unit : "steps";
+        string unit = LastLines.UnitOf(run);
         WorkerShare[] joined = [.. run.Workers.Where(worker => worker.Contribution != Contribution.Absent)];
         foreach (string row in Table(joined, unit))
             yield return row;
@@ -66,7 +66,7 @@ internal static class SummaryText
         long read = run.SamplesRead;
         string done = planned == 0 ? Invariant($"{read:N0}") : Invariant($"{read:N0} of {planned:N0}");
         if (run.Unit == "steps")
-            return Invariant($"Steps: {done} taken, {planned - read:N0} missing, {run.SamplesReadTwice:N0} extra");
+            return Invariant($"Updates: {done} made, {planned - read:N0} missing, {run.SamplesReadTwice:N0} extra");
         if (run.SamplesUnread is not { } unread)
         {
             string why = run.WhyCoverageIsUnknown ?? "the end of the stream was not reached";
@@ -82,7 +82,7 @@ internal static class SummaryText
     /// <summary>If there are many workers, those that are missing in the result are listed first. Empty columns are left out.</summary>
     private static IEnumerable<string> Table(WorkerShare[] workers, string unit)
     {
-        bool hasSamples = unit != "steps";
+        bool hasSamples = unit != LastLines.Updates;
         WorkerShare[] listed = [.. workers.OrderBy(worker => workers.Length > MaxRows && !worker.IsMissing).Take(MaxRows)];
         double allWork = Math.Max(1, workers.Sum(WorkOf));
 
@@ -91,7 +91,7 @@ internal static class SummaryText
         AddColumn("Host", worker => worker.Host, isText: true);
         if (workers.Any(worker => worker.Ranks > 1))
             AddColumn("Ranks", worker => $"{worker.Ranks}");
-        AddColumn("Steps", worker => Invariant($"{worker.Steps:N0}"));
+        AddColumn("Updates", worker => Invariant($"{worker.Steps:N0}"));
         if (hasSamples)
             AddColumn(Heading(unit), worker => Invariant($"{worker.Samples:N0}"));
         AddColumn("Share", worker => Invariant($"{100 * WorkOf(worker) / allWork:0} %"));

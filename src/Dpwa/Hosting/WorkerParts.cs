@@ -35,13 +35,14 @@ internal sealed class WorkerParts
         Addresses = endpoint.Options.Discovery?.Gossip is null ? null : new(endpoint, transport: endpoint);
         Sessions = new(endpoint, Heartbeats, Ledgers, start.Store);
         Tasks = new(endpoint, waiter);
+        Loop = new(endpoint, Heartbeats, Ledgers, start.Shard) { Processors = start.Processors };
         Handover = new(endpoint, transport: endpoint, Heartbeats, Ledgers)
         {
             LatestTraining = start.Memory?.LatestBeforeRestart ?? 0,
+            ProgramSteps = () => Loop.Plan.ProgramSteps,
         };
         Rejections = new(endpoint, transport: endpoint, Heartbeats, Ledgers);
         Keys = new(endpoint, Heartbeats);
-        Loop = new(endpoint, Heartbeats, Ledgers, start.Shard) { Processors = start.Processors };
         if (endpoint.Options.HasToken)
         {
             Relays = new(endpoint, Addresses!, Heartbeats, () => Model?.Supply.Offer ?? default);

@@ -171,6 +171,7 @@ internal sealed class WorkerRuntime
             Peers = Peers,
             Decisions = Parts.Model is { } model ? model.Method.Describe(model.Parts.Decisions.Status()) : new(),
             Progress = Parts.Loop.Progress.Fraction,
+            RunStep = Parts.Loop.Progress.RunStep,
             SecondsLeft = Parts.Loop.Progress.TimeLeft?.TotalSeconds,
             LrFactor = Parts.Loop.Scaling.Factor,
             RunLoss = Parts.Loop.Progress.RecentLoss,

@@ -32,6 +32,9 @@ internal sealed class Handover(WorkerContext context, ITransport transport, Hear
     /// <summary>The latest training that the relay or a restarted command knows of, until it has been checked; otherwise, 0.</summary>
     public byte LatestTraining { get; set; }
 
+    /// <summary>Returns the <see cref="RunDescription.ProgramSteps"/> of this worker's program.</summary>
+    public required Func<long> ProgramSteps { get; init; }
+
     /// <summary>This worker, as its checkpoints name it.</summary>
     public CheckpointSource Source => new(Rollback.Scope, heartbeats.Id.Number, heartbeats.View.Self.Rank);
 
@@ -65,6 +68,7 @@ internal sealed class Handover(WorkerContext context, ITransport transport, Hear
             Members = run.Members with { MainState = heartbeats.View.MainState },
             Schedules = _ownParts[(int)ProgramPart.Schedules],
             History = _ownParts[(int)ProgramPart.History],
+            ProgramSteps = ProgramSteps(),
         };
     }
 

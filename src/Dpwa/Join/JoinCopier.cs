@@ -62,7 +62,7 @@ internal sealed class JoinCopier(
             handover.Apply(manifest.Run, isLive: orphan is null);
         }
 
-        LogCopy(peer, orphan, saver, own, model);
+        LogCopy(peer, orphan, saver, own, model, manifest?.Run.ProgramSteps ?? 0);
         var result = new BootstrapResult(
             context.NameOf(peer.Id), model.Clock, (long)model.Step, context.PayloadBytes, Waited: default, Reason: null)
         {
@@ -90,7 +90,7 @@ internal sealed class JoinCopier(
         return current ?? LiveRun;
     }
 
-    private void LogCopy(PeerRecord peer, Manifest? orphan, string? saver, in ModelInfo own, in ModelInfo source)
+    private void LogCopy(PeerRecord peer, Manifest? orphan, string? saver, in ModelInfo own, in ModelInfo source, long programSteps)
     {
         bool hasCheckpoint = handover.Experiment.HasCheckpoint;
         bool relayWins = hasCheckpoint && context.Peers.IsRelay(peer.Id);
@@ -98,14 +98,15 @@ internal sealed class JoinCopier(
         bool mayUndoRollback = hasCheckpoint && saver is null && (!rollback.HasCompared || rollback.IsUndoneBy(rollback.Origin));
         string advice = hasCheckpoint && !mayUndoRollback ? $" {RollbackCheck.Remedy}." : "";
         string optimizer = own.Step > 0 ? "keeps the state of its older checkpoint" : "starts anew";
+        string position = ProgramStep.Describe(ledgers.SharedLedger(new Ledger()), programSteps);
         if (orphan is { Offer.IsFinal: true })
             context.Log.FinishesFromRelay(advice);
         else if (orphan is not null)
-            context.Log.ResumesFromRelay(ledgers.ContainedSteps, optimizer, advice);
+            context.Log.ResumesFromRelay(position, optimizer, advice);
         else if (saver is not null)
             context.Log.StartsFromPeer(saver);
         else if (relayWins)
-            context.Log.RelayOverrulesCheckpoint(ledgers.ContainedSteps, advice);
+            context.Log.RelayOverrulesCheckpoint(position, advice);
         else
             decisions.Met(ExchangeAction.Adopt, own, source);
 

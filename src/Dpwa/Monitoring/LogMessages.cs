@@ -69,7 +69,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         31,
         LogLevel.Warning,
-        "The last {Count} steps were discarded because each of them produced a NaN or an infinity. Lower the learning rate, or create a "
+        "The last {Count} updates were discarded because each of them produced a NaN or an infinity. Lower the learning rate, or use a "
             + "new optimizer if its state is not finite. If you clamp or normalize weights, do so after the step, because averaging can "
             + "violate such a constraint.")]
     public static partial void StepsAreLost(this ILogger logger, int count);
@@ -185,13 +185,13 @@ internal static partial class LogMessages
     [LoggerMessage(101, LogLevel.Information, "{Peer} is no longer an outlier, so averaging with it has resumed.")]
     public static partial void PeerAccepted(this ILogger logger, string peer);
 
-    [LoggerMessage(102, LogLevel.Debug, "This worker continues from the model of {Peer}, which has trained {Steps:0} steps.")]
+    [LoggerMessage(102, LogLevel.Debug, "This worker continues from the model of {Peer}, which contains {Steps:N0} updates.")]
     public static partial void ModelCopied(this ILogger logger, string peer, double steps);
 
     [LoggerMessage(
         103,
         LogLevel.Warning,
-        "{Worker} is back after training apart from {Peer}, and continues from that model, which has more steps. The {Steps:N0} steps "
+        "{Worker} is back after training apart from {Peer}, and continues from that model, which is ahead. The {Steps:N0} updates "
             + "that only its own model had are {Fate}.")]
     public static partial void StepsDiscarded(this ILogger logger, string worker, string peer, long steps, string fate);
 
@@ -204,7 +204,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         291,
         LogLevel.Warning,
-        "The link is too slow for this model: this worker trains about {Steps:N0} steps in the time that it needs to upload its weights "
+        "The link is too slow for this model: this worker makes about {Steps:N0} updates in the time that it needs to upload its weights "
             + "once. The workers then learn little from each other. Use a faster link or larger batches, or train fewer weights, as with "
             + "LoRA.")]
     public static partial void LinkIsSlow(this ILogger logger, double steps);
@@ -212,7 +212,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         296,
         LogLevel.Warning,
-        "Packet loss on this machine's line or on a peer's slows the updates down: this worker trains about {Steps:N0} steps in the time "
+        "Packet loss on this machine's line or on a peer's slows the exchanges: this worker makes about {Steps:N0} updates in the time "
             + "that it needs to send its weights once. The workers then learn little from each other. Allow the congestion control BBR on "
             + "every machine and on the relay (see 'Long and lossy lines' in the guide to networks), or use a cable instead of Wi-Fi.")]
     public static partial void LinkIsLossy(this ILogger logger, double steps);
@@ -220,8 +220,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         297,
         LogLevel.Warning,
-        "The peers are too far away for such short steps: a round trip takes {Milliseconds:N0} ms, or about {Steps:N0} steps, so their "
-            + "updates arrive late. More bandwidth does not help. Use larger batches or gradient accumulation, or a relay that lies "
+        "The peers are too far away for such short steps: a round trip takes {Milliseconds:N0} ms, or about {Steps:N0} updates, so "
+            + "theirs arrive late. More bandwidth does not help. Use larger batches or gradient accumulation, or a relay that lies "
             + "between the workers.")]
     public static partial void PeersAreFarAway(this ILogger logger, double milliseconds, double steps);
 
@@ -238,7 +238,7 @@ internal static partial class LogMessages
     [LoggerMessage(211, LogLevel.Information, "{Peer} is back. {Cost}")]
     public static partial void PeerReturned(this ILogger logger, string peer, string cost);
 
-    [LoggerMessage(212, LogLevel.Information, "The updates of {Steps:N0} steps have not reached this worker, so they are repeated.")]
+    [LoggerMessage(212, LogLevel.Information, "{Steps:N0} updates have not reached this worker, so they are repeated.")]
     public static partial void RepeatsLostSteps(this ILogger logger, double steps);
 
     [LoggerMessage(214, LogLevel.Debug, "This worker has missed some updates, so the final merge starts from the model of {Peer}.")]
@@ -257,7 +257,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         104,
         LogLevel.Warning,
-        "The model of {Worker} is replaced with that of {Peer}, which has trained {Steps:0} steps and started from different weights. If "
+        "The model of {Worker} is replaced with that of {Peer}, which has {Steps:N0} updates and started from different weights. If "
             + "only {Worker} loaded pretrained weights, they are now lost. Load them in every worker.")]
     public static partial void InitialWeightsDiscarded(this ILogger logger, string worker, string peer, double steps);
 
@@ -271,9 +271,9 @@ internal static partial class LogMessages
     [LoggerMessage(
         106,
         LogLevel.Warning,
-        "This worker rejoins the run that its process left earlier, and continues from the model of {Peer} ({Steps:0} steps). To start a "
+        "This worker rejoins the run that its process left earlier, and continues from the model of {Peer}. To start a "
             + "new run instead, as in a sweep, end each run with the final merge or give each run its own 'cluster'.")]
-    public static partial void Rejoined(this ILogger logger, string peer, double steps);
+    public static partial void Rejoined(this ILogger logger, string peer);
 
     [LoggerMessage(107, LogLevel.Information, "{Finding}.")]
     public static partial void DataDistribution(this ILogger logger, string finding);
@@ -281,7 +281,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         109,
         LogLevel.Information,
-        "This worker has loaded weights. For the next {Steps} steps, it averages only with peers that have also loaded weights.")]
+        "This worker has loaded weights. For its next {Steps} updates, it averages only with peers that have also loaded weights.")]
     public static partial void Isolated(this ILogger logger, int steps);
 
     [LoggerMessage(
@@ -346,7 +346,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         122,
         LogLevel.Warning,
-        "This worker finished at step {Step:0} and waited while slower workers continued to step {End:0}. This wastes time, and "
+        "This worker finished after {Step:0} updates and waited while slower workers continued to {End:0}. This wastes time, and "
             + "with non-IID data the model loses accuracy on this worker's data. To make all workers finish together, iterate over "
             + "{Loops}.")]
     public static partial void EndedApart(this ILogger logger, double step, double end, string loops);
@@ -375,7 +375,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         131,
         LogLevel.Information,
-        "The weights of {Worker} were stale ({Steps:N0} steps behind), so they are replaced with those of {Peer}.")]
+        "The weights of {Worker} were stale ({Steps:N0} updates behind), so they are replaced with those of {Peer}.")]
     public static partial void WeightsWereStale(this ILogger logger, string worker, string peer, double steps);
 
     [LoggerMessage(132, LogLevel.Warning, "{Difference}. The two workers neither average nor wait for each other.")]
@@ -470,7 +470,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         150,
         LogLevel.Information,
-        "Swapping the model with a peer takes more than two training steps, so the workers rarely average. For such a link, start the "
+        "Swapping the model with a peer takes longer than two updates, so the workers rarely average. For such a link, start the "
             + "run with '--method sparse' on every machine, or set 'method: sparse' in dpwa.yaml.")]
     public static partial void SwapsAreSlow(this ILogger logger);
 
@@ -503,8 +503,8 @@ internal static partial class LogMessages
     [LoggerMessage(
         154,
         LogLevel.Warning,
-        "This worker exchanges each weight only once in {Steps:0} steps instead of {Interval}, because its host cannot keep up with such "
-            + "short steps. That reduces what the workers gain from each other. Accumulate gradients over more batches, or add cores.")]
+        "This worker exchanges each weight only once in {Steps:0} updates instead of {Interval}, because its host cannot keep up with "
+            + "such short steps. That reduces what the workers gain from each other. Accumulate gradients over more batches, or add cores.")]
     public static partial void VisitsAreRare(this ILogger logger, double steps, int interval);
 
     [LoggerMessage(
@@ -517,7 +517,7 @@ internal static partial class LogMessages
     [LoggerMessage(
         183,
         LogLevel.Debug,
-        "No peer has been connected for {Steps} steps. This worker continues alone, and no longer keeps its updates for them.")]
+        "No peer has been connected for {Steps} updates. This worker continues alone, and no longer keeps its updates for them.")]
     public static partial void TrainsAlone(this ILogger logger, int steps);
 
     [LoggerMessage(
@@ -617,15 +617,15 @@ internal static partial class LogMessages
     [LoggerMessage(
         230,
         LogLevel.Information,
-        "This worker has found no live peer, so it continues from the model that the relay has kept, after {Steps:N0} steps. Its "
+        "This worker has found no live peer, so it continues from the model that the relay has kept, at {Position}. Its "
             + "optimizer {Optimizer}.{Advice}")]
-    public static partial void ResumesFromRelay(this ILogger logger, double steps, string optimizer, string advice);
+    public static partial void ResumesFromRelay(this ILogger logger, string position, string optimizer, string advice);
 
     [LoggerMessage(
         231,
         LogLevel.Information,
-        "This worker continues from the model that the relay has kept, after {Steps:N0} steps, because its checkpoint is older.{Advice}")]
-    public static partial void RelayOverrulesCheckpoint(this ILogger logger, double steps, string advice);
+        "This worker continues from the model that the relay has kept, at {Position}, because its checkpoint is older.{Advice}")]
+    public static partial void RelayOverrulesCheckpoint(this ILogger logger, string position, string advice);
 
     [LoggerMessage(EventId = 232, Message = "This worker continues from the run's model, which is newer than its checkpoint. {Remedy}.")]
     public static partial void ReplacesCheckpoint(this ILogger logger, LogLevel level, string remedy);
@@ -720,14 +720,14 @@ internal static partial class LogMessages
     [LoggerMessage(
         202,
         LogLevel.Debug,
-        "Each worker takes fewer steps than the recipe. If your rate is cautious (a tenth of the best or less), "
+        "Each worker makes fewer updates than the recipe. If your rate is cautious (a tenth of the best or less), "
             + "--lr-factor {Factor:0.#} makes up for that.")]
     public static partial void CautiousFactor(this ILogger logger, double factor);
 
     [LoggerMessage(
         203,
         LogLevel.Information,
-        "This recipe is short for {Workers} workers: each takes {Each:N0} of its {Steps:N0} steps, so {Consequence}")]
+        "This recipe is short for {Workers} workers: each makes only {Each:N0} updates for its {Steps:N0} steps, so {Consequence}")]
     public static partial void RecipeIsShort(this ILogger logger, int workers, double each, double steps, string consequence);
 
     [LoggerMessage(

@@ -41,7 +41,7 @@ internal sealed record StatusMetric(
     /// <summary>All metrics.</summary>
     public static IReadOnlyList<StatusMetric> All { get; } =
     [
-        Counter("dpwa.steps", "{step}", "The number of steps that have started.", s => s.Step),
+        Counter("dpwa.steps", "{step}", "The number of updates: this worker's own optimizer steps.", s => s.Step),
         Counter("dpwa.samples", "{sample}", "The number of training samples, if it is known.", s => s.Samples),
         Counter("dpwa.blocked.time", "s", "The total time that the ends of steps have blocked the training.", s => s.BlockedSeconds),
         Counter(

@@ -146,7 +146,7 @@ internal sealed class DecisionLog(WorkerContext context, Func<long> currentStep,
         else if (own.Clock >= NotableSteps)
             Log.WeightsWereStale(context.Name, peer, ProgressKey.Of(theirs).LeadOver(ProgressKey.Of(own)));
         else if (IsRejoining)
-            Log.Rejoined(peer, theirs.ContainedSteps);
+            Log.Rejoined(peer);
         else if (!hasOtherWeights)
             Log.ModelCopied(peer, theirs.ContainedSteps);
         else if (IsIntendedStart(own.Version, theirs.Version))

@@ -64,6 +64,9 @@ internal sealed record PlanRequest(DataKind Data, LengthUnit Unit, double Length
     /// <summary>The steps that the program counts if it takes several for each drawn batch, as GRPO can; otherwise, 0.</summary>
     public long StepsWithRepeats { get; init; }
 
+    /// <summary>For the output: the length in the program's own steps; 0 if the program takes its steps from the engine.</summary>
+    public long ProgramSteps { get; init; }
+
     /// <summary>Whether the program maximizes a reward. Its loss is then about 0 throughout, and says nothing.</summary>
     public bool HasReward { get; init; }
 

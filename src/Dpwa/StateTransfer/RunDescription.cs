@@ -19,6 +19,9 @@ internal sealed record RunDescription(
     /// <inheritdoc cref="RollbackCheck.Origin"/>
     public ulong Origin { get; init; }
 
+    /// <summary>The <see cref="Progress.ProgramStep.Total"/>, with which a relay can name the step of its model.</summary>
+    public long ProgramSteps { get; init; }
+
     public static RunDescription From(Schema.RunDescription? fields)
     {
         Untrusted.Require(fields is not null);
@@ -27,6 +30,7 @@ internal sealed record RunDescription(
         return new RunDescription(SenderHeader.From(fields.Header), members, fingerprints, fields.Schedules, fields.History)
         {
             Origin = fields.Origin,
+            ProgramSteps = Untrusted.Number(fields.ProgramSteps),
         };
     }
 
@@ -38,6 +42,7 @@ internal sealed record RunDescription(
         Schedules = Schedules,
         History = History,
         Origin = Origin,
+        ProgramSteps = ProgramSteps,
     };
 }
 

@@ -63,6 +63,9 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaLedgers ledgers, Da
         }
     }
 
+    /// <summary>The <see cref="ProgramStep.Total"/>, as of the last call of <see cref="ReadLedger"/>. Any thread may read it.</summary>
+    public long ProgramSteps { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
     /// <summary>The number of steps, by any workers, that count as one global step.</summary>
     public double WorkersPerStep => Request!.WorkersPerStep ?? Ledger.Plan.WorldSize;
 
@@ -128,5 +131,6 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaLedgers ledgers, Da
         int worldSize = HasNoRank ? context.Peers.WorkerCount : shard.WorldSize;
         ledgers.EnsurePlan(Request!, shard.Rank, worldSize, context.Options.ExchangeEvery, keepsLength);
         ledgers.LiveLedger(Ledger);
+        ProgramSteps = Request!.ProgramSteps > 0 ? Request.ProgramSteps : Steps;
     }
 }

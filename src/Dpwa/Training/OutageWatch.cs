@@ -54,6 +54,6 @@ internal sealed class OutageWatch(WorkerContext context, Heartbeats heartbeats)
         if (steps < DecisionLog.NotableSteps)
             return "It has hardly trained meanwhile.";
         string fate = DiscardedSteps.FateIn(hasPlan: heartbeats.Header.Terms.Data != DataKind.None);
-        return Invariant($"Up to {steps:N0} steps that were taken apart are {fate}.");
+        return Invariant($"Up to {steps:N0} updates that were made apart are {fate}.");
     }
 }

@@ -89,7 +89,7 @@ internal sealed class PlanText(WorkerContext context, Heartbeats heartbeats, Loo
 
         List<string> parts = [];
         if (plan.Steps > 0 && stepsOfWorkers.Length > 0)
-            parts.Add(Invariant($"{plan.RecipeSteps:N0} steps, run as {stepsOfWorkers.Average():N0} per worker"));
+            parts.Add(Invariant($"{plan.RecipeSteps:N0} steps, run as {stepsOfWorkers.Average():N0} updates per worker"));
         if (own != recipe)
             parts.Add($"accumulation {own} instead of {recipe}");
         else if (own > 1)

@@ -55,6 +55,18 @@ internal sealed class ProgressTracker(
     /// <summary>The position and the totals of the run, as of the last step; zeros without a plan.</summary>
     public RunMetrics Metrics { get; private set; }
 
+    /// <summary>The position in the program's own steps, as of the last step; null without a plan.</summary>
+    public ProgramStep? RunStep
+    {
+        get
+        {
+            if (Fraction is not { } fraction)
+                return null;
+            long total = plan.ProgramSteps;
+            return total > 0 ? ProgramStep.At(fraction, total) : new ProgramStep((long)Metrics.Step, Total: 0);
+        }
+    }
+
     /// <summary>Whether the run has advanced by more than a few global steps since this worker began its last one.</summary>
     public bool HasPaused => Metrics.Step > _beforeLastStep.Step + MaxStepsWithoutPause;
 

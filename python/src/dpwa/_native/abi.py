@@ -17,7 +17,7 @@ from typing import Any
 
 Callback = CFUNCTYPE(None, c_void_p)
 
-ABI = 29
+ABI = 30
 BUFFERS = 16
 SLOPE_LAG = 8
 SCHEDULE_SAMPLES = 500
@@ -218,6 +218,7 @@ class Plan(Structure):
         ("recipe_accumulation", c_int32),
         ("own_data_size", c_int64),
         ("steps_with_repeats", c_int64),
+        ("program_steps", c_int64),
         ("has_reward", c_int32),
     ]
 

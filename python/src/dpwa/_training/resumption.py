@@ -257,6 +257,7 @@ class Resumption:
         steps = self._position.known_steps
         self._feed.prepare_plan(steps, self._world_size, saved_data, is_resumed)
         plan = plan_for(self._feed, steps or 0)
+        plan.program_steps = steps or 0
         self._plan_data = plan.data
         self._plan_length = plan.length
         return plan

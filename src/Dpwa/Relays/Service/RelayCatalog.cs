@@ -86,6 +86,8 @@ internal static class RelayCatalog
         }
 
         listing.Steps = model.Ledger.ContainedSteps;
+        if (model.Step is { } step)
+            listing.ProgramStep = step.Number;
         if (model.Progress is { } progress)
             listing.Progress = model.Ledger.IsFull ? 1 : progress;
     }

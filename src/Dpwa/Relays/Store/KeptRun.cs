@@ -3,7 +3,6 @@ using Dpwa.Membership;
 using Dpwa.Progress;
 using Dpwa.StateTransfer;
 using Dpwa.Transport.Wire;
-using static System.FormattableString;
 
 namespace Dpwa.Relays.Store;
 
@@ -18,7 +17,10 @@ internal sealed record KeptRun(Manifest Manifest, ModelInfo Info, Ledger Ledger)
     /// <summary>The part of the plan that the model contains, from 0 to 1; null if there is no plan, or it is unknown.</summary>
     public double? Progress => Ledger.Plan.Exists ? Ledger.Coverage : null;
 
-    /// <summary>A phrase such as "the model at 42 % of the run (1,234 steps)".</summary>
+    /// <summary>The position of the model in the program's steps; null if it is unknown.</summary>
+    public ProgramStep? Step => ProgramStep.Of(Ledger, Manifest.Run.ProgramSteps);
+
+    /// <summary>A phrase such as "the model at step 336 of 800".</summary>
     public string Description
     {
         get
@@ -28,9 +30,7 @@ internal sealed record KeptRun(Manifest Manifest, ModelInfo Info, Ledger Ledger)
             string phrase = Manifest.Offer.IsFinal ? "the final model" : "the model";
             if (Manifest.Offer.Run > 1)
                 phrase += $" of training {Manifest.Offer.Run}";
-            if (Ledger is { Plan.Exists: true, IsFull: false })
-                phrase += Invariant($" at {Math.Floor(100 * Ledger.Coverage)} % of the run");
-            return phrase + Invariant($" ({Ledger.ContainedSteps:N0} steps)");
+            return $"{phrase} at {ProgramStep.Describe(Ledger, Manifest.Run.ProgramSteps)}";
         }
     }
 

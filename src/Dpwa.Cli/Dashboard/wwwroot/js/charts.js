@@ -35,7 +35,7 @@ export class Charts {
     const failed = run.failed + (other?.failed ?? 0);
     this.#charts.failures.set(failed > 0 ? one("failed", bad, each) : [], from, to, "No exchange has failed.");
     const sub = (id, text) => (document.getElementById(id).textContent = text);
-    sub("throughput-sub", `${run.hasSamples ? "Samples" : "Steps"} per second, all workers`);
+    sub("throughput-sub", `${run.hasSamples ? "Samples" : "Updates"} per second, all workers`);
     sub("loss-sub", run.workers.size > COLOURS ? `Per worker (${run.workers.size}), and the mean` : "Per worker");
   }
 

@@ -38,8 +38,8 @@ export class Tiles {
     this.#tile(0, running, `of ${workers.length}`, more, silent.length > 0);
     this.#tile(1, number(now("loss")), "", known("loss").length === 0 ? "" : `started at ${number(known("loss")[0])}`);
     this.#tile(2, number(now("consensus")), "", maximum("consensus"));
-    this.#tile(3, number(now("spread")), "steps", maximum("spread"));
-    this.#tile(4, number(rate(run.hasSamples ? "samples" : "steps")), run.hasSamples ? "samples/s" : "steps/s", rate("bytes") === null ? "" : `${bytes(rate("bytes"))}/s received`);
+    this.#tile(3, number(now("spread")), "updates", maximum("spread"));
+    this.#tile(4, number(rate(run.hasSamples ? "samples" : "steps")), run.hasSamples ? "samples/s" : "updates/s", rate("bytes") === null ? "" : `${bytes(rate("bytes"))}/s received`);
     this.#tiles[5].firstChild.textContent = isPast ? "Failures" : "Failures, last minute";
     this.#tile(5, count(failed), "", `${count(averaged)} averaged`, !isPast && failed > 0);
   }

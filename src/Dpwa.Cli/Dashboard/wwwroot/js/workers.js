@@ -2,7 +2,7 @@
 
 import { bytes, count, number } from "./format.js";
 
-const COLUMNS = ["Worker", "State", "Step", "Clock", "Loss", "Steps/s", "Received/s", "Averaged", "Failed", "Score", "Last error"];
+const COLUMNS = ["Worker", "State", "Step", "Clock", "Loss", "Updates/s", "Received/s", "Averaged", "Failed", "Score", "Last error"];
 
 export class Workers {
   #body = document.querySelector("#workers tbody");
@@ -15,7 +15,7 @@ export class Workers {
 
   /** Shows workers after an update. */
   set(workers, selected, hasSamples) {
-    const head = hasSamples ? "Samples/s" : "Steps/s";
+    const head = hasSamples ? "Samples/s" : "Updates/s";
     write(document.getElementById("rate-head"), head);
     for (const [name, row] of this.#rows) {
       if (workers.some((worker) => worker.name === name)) continue;

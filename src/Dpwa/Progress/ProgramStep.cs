@@ -1,0 +1,34 @@
+using static System.FormattableString;
+
+namespace Dpwa.Progress;
+
+/// <summary>A position in the steps that the user's program counts, such as a Trainer's <c>global_step</c>.</summary>
+/// <remarks>
+/// In the engine, a step is one optimizer step of one worker, and a step of the program may consist of several. So a line for users
+/// calls the engine's steps <i>updates</i>, and takes any step number from here.
+/// </remarks>
+/// <param name="Number">The steps that are done.</param>
+/// <param name="Total">The length of the run; 0 if it is not known.</param>
+internal readonly record struct ProgramStep(long Number, long Total)
+{
+    /// <summary>Keeps a rounding error from putting the run just before the step that it has reached.</summary>
+    private const double Tolerance = 1e-6;
+
+    /// <summary>Returns the position at a progress from 0 to 1.</summary>
+    public static ProgramStep At(double progress, long total) => new((long)(progress * total + Tolerance), total);
+
+    /// <summary>Returns the position of a model; null if it has no plan, or the length is not known.</summary>
+    public static ProgramStep? Of(Ledger model, long total) => model.Plan.Exists && total > 0 ? At(model.Coverage, total) : null;
+
+    /// <summary>Returns the position of a model as exactly as it is known, in words that can follow "at".</summary>
+    public static string Describe(Ledger model, long total)
+    {
+        if (Of(model, total) is { } step)
+            return step.ToString();
+        string updates = Invariant($"{model.ContainedSteps:N0} updates");
+        return model.Plan.Exists ? Invariant($"{Math.Floor(100 * model.Coverage)} % of the run ({updates})") : updates;
+    }
+
+    /// <summary>Returns a phrase such as "step 336 of 800".</summary>
+    public override string ToString() => Total > 0 ? Invariant($"step {Number:N0} of {Total:N0}") : Invariant($"step {Number:N0}");
+}
