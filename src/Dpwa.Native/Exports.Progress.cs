@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Training;
 
@@ -67,6 +68,16 @@ internal static unsafe partial class Exports
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_describe_data")]
     public static Status DescribeData(long worker, NativeHashes* hashes) => Call(() => WorkerOf(worker).Program.Data = At(hashes).Read());
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_set_evaluating")]
+    public static Status SetEvaluating(long worker, int isEvaluating) => Call(() => WorkerOf(worker).SetEvaluating(isEvaluating != 0));
+
+    [UnmanagedCallersOnly(EntryPoint = "dpwa_report_evaluation")]
+    public static Status ReportEvaluation(long worker, long step, NativeMetric* metrics, int count) => Call(() =>
+    {
+        ArgumentOutOfRangeException.ThrowIfNegative(step);
+        WorkerOf(worker).ReportEvaluation(Evaluation.Of(step, SpanOf(metrics, count).ToArray().Select(metric => metric.Read())));
+    });
 
     [UnmanagedCallersOnly(EntryPoint = "dpwa_schedule_end")]
     public static Status GetScheduleEnd(double declared, double* rates, int count, double* end) =>

@@ -93,6 +93,15 @@ internal struct NativePosition(TrainingView run)
     public int IsEnding = run.IsEnding ? 1 : 0;
 }
 
+/// <summary><c>struct dpwa_metric</c></summary>
+internal unsafe struct NativeMetric
+{
+    public byte* Name;
+    public double Value;
+
+    public readonly KeyValuePair<string, double?> Read() => new(Texts.Read(Name) ?? "", Value);
+}
+
 /// <summary><c>struct dpwa_slope</c></summary>
 internal struct NativeSlope
 {

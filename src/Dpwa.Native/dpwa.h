@@ -232,6 +232,12 @@ typedef struct dpwa_plan {
   int32_t has_reward;          /* 1: the program maximizes a reward, so the summary leaves out its loss */
 } dpwa_plan;
 
+/* One result of an evaluation. */
+typedef struct dpwa_metric {
+  const char *name;
+  double value;
+} dpwa_metric;
+
 /* DPWA_ADAPTIVE: another optimizer that normalizes the gradient. */
 enum dpwa_optimizer { DPWA_UNSCALED, DPWA_SGD, DPWA_ADAM, DPWA_ADAPTIVE };
 
@@ -492,6 +498,12 @@ int32_t dpwa_step(int64_t worker, dpwa_step_state *step);
 
 /* Replaces this worker's hashes. The workers warn if they train on the same batches, or differ in frozen tensors. */
 int32_t dpwa_describe_data(int64_t worker, const dpwa_hashes *hashes);
+
+/* Sets whether the status shows that your program is evaluating. The end of a step resets that. */
+int32_t dpwa_set_evaluating(int64_t worker, int32_t is_evaluating);
+
+/* Sets the evaluation that the status shows: your program's step, and its first 16 metrics. */
+int32_t dpwa_report_evaluation(int64_t worker, int64_t step, const dpwa_metric *metrics, int32_t count);
 
 /* Computes the pace of a schedule from its interval, or from a declared length that fits the run.
  * interval: a single process steps it after 0: each step, 1: each batch, 2: each epoch; -1: not stated.

@@ -52,6 +52,12 @@ internal sealed record WorkerStatus
     /// <summary>The phase of training that the worker is in.</summary>
     public WorkerPhase Phase { get; init; }
 
+    /// <summary>Whether the program is evaluating its model.</summary>
+    public bool IsEvaluating { get; init; }
+
+    /// <summary>The program's latest evaluation, or null if it has reported none.</summary>
+    public Evaluation? Evaluation { get; init; }
+
     /// <summary>The progress of the whole run, from 0 to 1, or null; see <see cref="DpwaConnection.Progress"/>.</summary>
     public double? Progress { get; init; }
 
@@ -180,6 +186,7 @@ internal sealed record WorkerStatus
     {
         Name = Clean(Name) ?? "",
         Version = Clean(Version) ?? "",
+        Evaluation = Evaluation is { Metrics: { } metrics } ? Evaluation.Of(Evaluation.Step, metrics) : null,
         Outcomes = Outcomes ?? [],
         Sketch = Sketch ?? [],
         DuplicateNames = [.. (DuplicateNames ?? []).Select(duplicate => Clean(duplicate) ?? "")],

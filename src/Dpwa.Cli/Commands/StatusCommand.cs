@@ -79,6 +79,7 @@ internal sealed class StatusCommand : DpwaCommand
             console.Write(new Rows(Text.Empty, DecisionLines.Full(decisions), Text.Empty));
         if (view.Progress is { } progress)
             console.Write(new Rows(progress.Line(console.Profile.Width, BarLength)));
+        if (view.EvaluationText is { } evaluation) console.WriteLine(evaluation);
         console.WriteLine(
             isStarting ? "The workers are starting or exiting: 'dpwa run' is active, but no worker is listening." : Summary(view));
         if (view.Running.Any()) console.MarkupLineInterpolated($"[dim]{Legend}[/]");

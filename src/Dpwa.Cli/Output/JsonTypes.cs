@@ -18,6 +18,7 @@ namespace Dpwa.Cli.Output;
     NumberHandling = JsonNumberHandling.AllowNamedFloatingPointLiterals,
     Converters = [typeof(EnumWords)])]
 [JsonSerializable(typeof(ClusterPoint))]
+[JsonSerializable(typeof(Monitoring.Evaluation))]
 [JsonSerializable(typeof(IReadOnlyList<ClusterDecision>), TypeInfoPropertyName = "Decisions")]
 [JsonSerializable(typeof(IReadOnlyList<ClusterEvent>), TypeInfoPropertyName = "Events")]
 [JsonSerializable(typeof(IReadOnlyList<Finding>), TypeInfoPropertyName = "Findings")]

@@ -1,4 +1,5 @@
 using Dpwa.Cli.Output;
+using Dpwa.Monitoring;
 
 namespace Dpwa.Cli.Watch;
 
@@ -56,7 +57,24 @@ internal sealed record ClusterView(DateTimeOffset At, IReadOnlyList<WorkerView> 
     public double? BytesInPerSecond => Sum(worker => worker.BytesInPerSecond);
 
     /// <summary>The mean of the latest losses. A worker that has ended keeps its loss until the next run starts.</summary>
-    public double? MeanLoss => Running.Concat(Workers.Where(HasEndedInThisRun)).Average(worker => worker.Status?.Loss);
+    public double? MeanLoss => OfThisRun.Average(worker => worker.Status?.Loss);
+
+    /// <summary>The latest evaluation. All workers may evaluate at a step, and then the user's log has that of the main process.</summary>
+    public Evaluation? Evaluation =>
+        OfThisRun.MaxBy(worker => (worker.Status?.Evaluation?.Step, worker.Status?.IsMain))?.Status?.Evaluation;
+
+    /// <summary>The evaluation in words, such as <c>Evaluation at step 400: eval_loss 1.886</c>; null if there is none.</summary>
+    public string? EvaluationText
+    {
+        get
+        {
+            if (Evaluation is not { } latest) return null;
+            IEnumerable<string> metrics = latest.Metrics.Select(metric => $"{metric.Key} {metric.Value ?? double.NaN:G4}");
+            return $"Evaluation at step {Numbers.Count(latest.Step)}: {string.Join(", ", metrics)}";
+        }
+    }
+
+    private IEnumerable<WorkerView> OfThisRun => Running.Concat(Workers.Where(HasEndedInThisRun));
 
     /// <summary>Returns the running peers' views of each worker, by its name. A peer without a route to it has none.</summary>
     public static ILookup<string, PeerStatus> OpinionsOf(IEnumerable<WorkerView> workers) => workers

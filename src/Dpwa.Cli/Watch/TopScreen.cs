@@ -108,6 +108,7 @@ internal sealed class TopScreen : IDisposable
         IRenderable[] decisions = [.. DecisionLines.Short(ClusterDecision.Of(view), width).Take(height / 4)];
         if (decisions.Length > 0) decisions = [Text.Empty, .. decisions];
         IRenderable[] progress = view.Progress is { } plan && width >= NarrowestFigures ? [plan.Line(width)] : [];
+        if (view.EvaluationText is { } evaluation) progress = [.. progress, new Text(Screen.Truncate(evaluation, width))];
 
         int freeLines = height - HeadLines - progress.Length - TableHead - decisions.Length - 2;
         int[] rows = ChooseWorkers(view, freeLines - MinEvents);

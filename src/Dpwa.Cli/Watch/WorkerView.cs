@@ -36,6 +36,7 @@ internal sealed record WorkerView(WorkerAddress Endpoint, WatchState State, Date
     /// <summary>The state in words, the same on all screens.</summary>
     public string Condition => this switch
     {
+        { State: WatchState.Running, Status.IsEvaluating: true } => "evaluating",
         { State: WatchState.Running, Status.Phase: WorkerPhase.Starting } => "starting",
         { State: WatchState.Running, Status.Phase: WorkerPhase.Merging } => "merging",
         { State: WatchState.Running, Status.Phase: WorkerPhase.Merged } => "merged",

@@ -331,6 +331,12 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     /// <summary>Ends a step: enters it into the ledger, and lets the method change the live model.</summary>
     public UpdateResult? EndStep(double loss, TimeSpan limit) => ResultOf(EndStepAsync(loss, _block, limit));
 
+    /// <summary>Sets whether the status shows that the program is evaluating. The end of a step resets that.</summary>
+    public void SetEvaluating(bool isEvaluating) => _runtime.IsEvaluating = isEvaluating;
+
+    /// <summary>Sets the evaluation that the status shows.</summary>
+    public void ReportEvaluation(Evaluation evaluation) => _runtime.Evaluation = evaluation;
+
     /// <summary>Ends the training for all workers; see <see cref="StopRequest"/>.</summary>
     public void Stop(string? reason, bool suspends) =>
         _parts.Heartbeats.Publish(new StopRequest(_self.Name, reason ?? "its program requested the stop", suspends));

@@ -72,6 +72,12 @@ internal sealed class WorkerRuntime
     /// <summary>The results of the steps.</summary>
     public StepHistory StepHistory { get; }
 
+    /// <inheritdoc cref="WorkerStatus.IsEvaluating"/>
+    public bool IsEvaluating { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
+    /// <inheritdoc cref="WorkerStatus.Evaluation"/>
+    public Evaluation? Evaluation { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
     public IReadOnlyList<PeerStatus> Peers
     {
         get
@@ -115,6 +121,7 @@ internal sealed class WorkerRuntime
     public void CountWait(in UpdateResult result, double loss)
     {
         _sendsWithoutWait = 0;
+        IsEvaluating = false;
         DpwaMeter.Updated(_self.Name, result);
         StepHistory.Waited(result, loss, Parts.Ledgers.Step);
     }
@@ -160,6 +167,8 @@ internal sealed class WorkerRuntime
             Started = _started,
             Now = _options.TimeProvider.GetUtcNow(),
             Phase = Phase,
+            IsEvaluating = IsEvaluating,
+            Evaluation = Evaluation,
             Clock = Parts.Ledgers.Version.Clock,
             Step = Parts.Ledgers.Step,
             BytesSent = _endpoint.Upload.Bytes,

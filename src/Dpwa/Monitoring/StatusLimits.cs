@@ -35,7 +35,7 @@ internal static class StatusLimits
     private static bool HasValidCounts(WorkerStatus s) =>
         AreCounts(s.Step, s.PublishedStep, s.Decisions.StateTransferStep, s.Samples, s.RunSamples, s.RunWorkers)
         && AreCounts(s.ModelReplacements, s.Elements, s.SnapshotBytes, s.BytesSent)
-        && AreCounts(s.RunStep?.Number, s.RunStep?.Total)
+        && AreCounts(s.RunStep?.Number, s.RunStep?.Total, s.Evaluation?.Step)
         && s.Outcomes.All(IsCount)
         && s.Peers.All(p => AreCounts(p.BytesReceived, p.BytesSent, p.Exchanges, p.Failures, p.FailuresInARow, p.BadPayloads))
         && s.Peers.Sum(p => (double)p.BytesReceived + p.BytesSent + p.Exchanges + p.Failures) <= MaxCounted

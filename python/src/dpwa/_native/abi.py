@@ -223,6 +223,13 @@ class Plan(Structure):
     ]
 
 
+class Metric(Structure):
+    _fields_ = [
+        ("name", c_char_p),
+        ("value", c_double),
+    ]
+
+
 class Scale(Structure):
     _fields_ = [
         ("learning_rate", c_double),
@@ -451,6 +458,8 @@ FUNCTIONS: Any = {
     "dpwa_begin_plan": (c_int32, [c_int64, POINTER(Plan)]),
     "dpwa_step": (c_int32, [c_int64, POINTER(StepState)]),
     "dpwa_describe_data": (c_int32, [c_int64, POINTER(Hashes)]),
+    "dpwa_set_evaluating": (c_int32, [c_int64, c_int32]),
+    "dpwa_report_evaluation": (c_int32, [c_int64, c_int64, POINTER(Metric), c_int32]),
     "dpwa_schedule_pace": (
         c_int32,
         [

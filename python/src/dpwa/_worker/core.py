@@ -176,6 +176,19 @@ class WorkerCore:
         """Returns the status of this worker and its peers, as JSON."""
         return engine.read_text(self._engine.dpwa_status, self._handle.number)
 
+    # Evaluations. A program may also evaluate after its worker has closed.
+
+    def set_evaluating(self, is_evaluating: bool) -> None:
+        """Sets whether the status shows that the program is evaluating, until its next step."""
+        if self._handle.is_open:
+            self._handle.notify(self._engine.dpwa_set_evaluating, is_evaluating)
+
+    def report_evaluation(self, step: int, metrics: Sequence[abi.Metric]) -> None:
+        """Sets the evaluation that the status shows."""
+        if self._handle.is_open:
+            array = (abi.Metric * len(metrics))(*metrics)
+            self._handle.notify(self._engine.dpwa_report_evaluation, step, array, len(array))
+
     # State besides the weights
 
     def save_state(self) -> str:

@@ -59,6 +59,7 @@ class ScriptHooks:
         wrap(accelerator, "load_state", self._load_state)
         wrap(accelerator, "init_trackers", self._init_trackers)
         wrap(accelerator, "backward", self._backward)
+        wrap(accelerator, "log", self._log)
         wrap(accelerate.optimizer.AcceleratedOptimizer, "step", self._step)
         wrap(accelerate.data_loader.DataLoaderShard, "__iter__", self._iterate)
         wrap(accelerate.data_loader.DataLoaderDispatcher, "__iter__", self._iterate)
@@ -113,9 +114,11 @@ class ScriptHooks:
         from .template import find_variables
 
         worker = self._worker_for(loader)
-        if worker is None:
-            return iterate(loader)
-        return worker.epoch(find_variables())
+        if worker is not None:
+            return worker.epoch(find_variables())
+        if self._worker:
+            return self._worker.evaluate(iterate(loader))
+        return iterate(loader)
 
     def _skip_first_batches(
         self, skip: Callable[..., object], dataloader: DataLoader, *args: Any, **kwargs: Any
@@ -163,6 +166,18 @@ class ScriptHooks:
         if self._worker:
             self._worker.computes_gradients(loss)
         backward(accelerator, loss, **kwargs)
+
+    def _log(
+        self,
+        log: Callable[..., object],
+        accelerator: Accelerator,
+        values: dict[str, object],
+        *args: Any,
+        **kwargs: Any,
+    ) -> object:
+        if self._worker:
+            self._worker.logs(values)
+        return log(accelerator, values, *args, **kwargs)
 
     def _step(
         self,

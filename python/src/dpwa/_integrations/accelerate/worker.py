@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import os
+import re
 import sys
 from collections.abc import Iterator
 from multiprocessing.sharedctypes import Synchronized
@@ -15,7 +16,7 @@ from ..._data.loaders import copy_of
 from ..._data.position import TOLERANCE
 from ..._process import identity
 from ...loop import Loader, join
-from .. import standby
+from .. import evaluations, standby
 from .averages import Averages
 from .counter import StepCounter
 from .template import OtherScriptError, Script, find_frozen_models
@@ -32,6 +33,12 @@ CHECKED_STEP = 3
 # steps would be a large part of the run.
 MANY_EPOCHS = 20
 SHORT_EPOCH = 50
+
+# A script logs its evaluations like everything else, so only the names of the metrics tell them.
+EVALUATION_METRIC = re.compile(
+    r"(?<![a-z])(eval|evaluation|val|valid|validation|test)(?![a-z])|^(accuracy|perplexity)$",
+    re.IGNORECASE,
+)
 
 
 class ScriptWorker:
@@ -219,6 +226,18 @@ class ScriptWorker:
         """kohya reads this flag only once. If that worker were lost, nobody would save."""
         if isinstance(self._variables.read().get("is_main_process"), bool):
             self._variables.write("is_main_process", identity.is_main_process())
+
+    # Evaluations.
+
+    def evaluate(self, batches: Iterator[Any]) -> Iterator[Any]:
+        """Yields the batches of another prepared loader, which scripts have for their evaluation."""
+        with evaluations.evaluating(self._training):
+            yield from batches
+
+    def logs(self, values: dict[str, object]) -> None:
+        """Notes a call of ``accelerator.log()``."""
+        metrics = {name: one for name, one in values.items() if EVALUATION_METRIC.search(str(name))}
+        evaluations.report(self._training, self._counter.step, metrics)
 
     # The end.
 

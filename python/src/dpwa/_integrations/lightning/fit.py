@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Callable
 from ..._frameworks import Moment, require_members
 from ..._native.engine import ConfigurationError
 from ...training import Training
+from .. import evaluations
 from ..session import LoopEnd, Session
 from . import internals, package
 from .creation import create_training, settings_of
@@ -61,6 +62,7 @@ class Fit:
         self._main_process: LightningMainProcess | None = None
         self._is_batch_new = False
         self._restored_stops: set[tuple[int, int]] = set()
+        self._metrics_before_validation: dict[str, object] = {}
 
     @property
     def loops(self) -> RunLoops:
@@ -217,6 +219,25 @@ class Fit:
         """Like :meth:`publish_history`, but cheap enough for every batch."""
         if self.main_process.is_history_due():
             self.main_process.publish_history()
+
+    # A validation.
+
+    def begin_validation(self) -> None:
+        self._session.core.engine.set_evaluating(True)
+        self._metrics_before_validation = dict(self._trainer.callback_metrics)
+
+    def end_validation(self) -> None:
+        """Reports the validation, before a hook that may save a checkpoint."""
+        session = self._session
+        session.core.engine.set_evaluating(False)
+        # Lightning keeps all metrics together. Those of the training are still the same tensors.
+        metrics = {
+            name: value
+            for name, value in self._trainer.callback_metrics.items()
+            if value is not self._metrics_before_validation.get(name)
+        }
+        evaluations.report(session.training, self.plan.start.steps_before + session.step, metrics)
+        self.update_role()
 
     # The end.
 

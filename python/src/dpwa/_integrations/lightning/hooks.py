@@ -30,7 +30,8 @@ BATCH_HOOKS = ("on_train_batch_start", "on_train_batch_end")
 # While the worker trains, these methods run before and after the program's hooks.
 BEFORE: dict[str, Callable[[Fit], None]] = {
     "on_train_batch_end": Fit.update_role,
-    "on_validation_end": Fit.update_role,
+    "on_validation_start": Fit.begin_validation,
+    "on_validation_end": Fit.end_validation,
     "on_train_epoch_end": Fit.update_role,
     "on_train_end": Fit.end,
 }

@@ -23,7 +23,7 @@ from ..._patches.members import replaced
 from ..._process import identity, nesting
 from ..._training import resumption
 from ..._worker.core import has_training_worker
-from .. import followers
+from .. import evaluations, followers
 from ..counters import in_step
 from ..overrides import Function
 from . import events, internals
@@ -63,8 +63,18 @@ def hyperparameter_search(
 
 def evaluate(worker: TrainerWorker, original: Function, *args: Any, **kwargs: Any) -> object:
     """Stands for ``predict()`` too. The callbacks of both may train a probe."""
-    with nesting.executing(worker.trainer):
-        return original(*args, **kwargs)
+    training = worker.trainer.dpwa
+    with nesting.executing(worker.trainer), evaluations.evaluating(training):
+        result = original(*args, **kwargs)
+    if training is not None and isinstance(result, dict):
+        metrics = {name: value for name, value in result.items() if not _is_statistic(name)}
+        evaluations.report(training, worker.session.step, metrics)
+    return result
+
+
+def _is_statistic(name: object) -> bool:
+    """Returns whether a result of ``evaluate()`` says nothing about the model."""
+    return str(name).endswith(("epoch", "_runtime", "_time", "_per_second", "tokens_seen"))
 
 
 def train(worker: TrainerWorker, original: Function, *args: Any, **kwargs: Any) -> object:

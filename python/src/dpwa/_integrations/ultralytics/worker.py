@@ -12,12 +12,14 @@ from ultralytics.nn.tasks import load_checkpoint
 from ultralytics.utils.torch_utils import unwrap_model
 
 from ..._data import Feed, steps_per_epoch
+from ..._data.position import TOLERANCE
 from ..._frameworks import require_members
 from ..._native import received
 from ..._native.log import LOGGER
 from ..._patches.members import replaced
 from ..._process import identity, nesting, program
 from ..._training.resumption import KEY
+from .. import evaluations
 from ..history import History, HistoryPart
 from ..overrides import Function
 from ..session import LoopEnd, Session
@@ -259,8 +261,11 @@ class YoloWorker:
         if self._loader.skips_epoch or (trial and not trial.begin()):
             return self._trainer.metrics, None
         average = self._trainer.ema
-        with replaced(average, "ema", copy.deepcopy(average.ema)):
-            return original()
+        training = self._session.training
+        with replaced(average, "ema", copy.deepcopy(average.ema)), evaluations.evaluating(training):
+            metrics, fitness = original()
+        evaluations.report(training, int(training.clock + TOLERANCE), metrics or {})
+        return metrics, fitness
 
     def _validate_if_trial(self) -> None:
         if self._trial_validation:
