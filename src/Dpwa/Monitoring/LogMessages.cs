@@ -617,14 +617,14 @@ internal static partial class LogMessages
     [LoggerMessage(
         230,
         LogLevel.Information,
-        "This worker has found no live peer, so it continues from the model that the relay has kept, at {Position}. Its "
+        "This worker has found no live peer, so it continues from the model that the relay has kept ({Position}). Its "
             + "optimizer {Optimizer}.{Advice}")]
     public static partial void ResumesFromRelay(this ILogger logger, string position, string optimizer, string advice);
 
     [LoggerMessage(
         231,
         LogLevel.Information,
-        "This worker continues from the model that the relay has kept, at {Position}, because its checkpoint is older.{Advice}")]
+        "This worker continues from the model that the relay has kept ({Position}), because its checkpoint is older.{Advice}")]
     public static partial void RelayOverrulesCheckpoint(this ILogger logger, string position, string advice);
 
     [LoggerMessage(EventId = 232, Message = "This worker continues from the run's model, which is newer than its checkpoint. {Remedy}.")]

@@ -20,14 +20,9 @@ internal readonly record struct ProgramStep(long Number, long Total)
     /// <summary>Returns the position of a model; null if it has no plan, or the length is not known.</summary>
     public static ProgramStep? Of(Ledger model, long total) => model.Plan.Exists && total > 0 ? At(model.Coverage, total) : null;
 
-    /// <summary>Returns the position of a model as exactly as it is known, in words that can follow "at".</summary>
-    public static string Describe(Ledger model, long total)
-    {
-        if (Of(model, total) is { } step)
-            return step.ToString();
-        string updates = Invariant($"{model.ContainedSteps:N0} updates");
-        return model.Plan.Exists ? Invariant($"{Math.Floor(100 * model.Coverage)} % of the run ({updates})") : updates;
-    }
+    /// <summary>Returns the step of a model in words, or its updates if the step is not known.</summary>
+    public static string Describe(Ledger model, long total) =>
+        Of(model, total)?.ToString() ?? Invariant($"{model.ContainedSteps:N0} updates");
 
     /// <summary>Returns a phrase such as "step 336 of 800".</summary>
     public override string ToString() => Total > 0 ? Invariant($"step {Number:N0} of {Total:N0}") : Invariant($"step {Number:N0}");

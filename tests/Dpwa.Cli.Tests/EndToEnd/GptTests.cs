@@ -23,7 +23,7 @@ public sealed class GptTests : TokenTest
         await using DpwaProcess relay = StartOn("relay", "relay", token, "--keep", "runs", "--save-every", "1");
         await using (DpwaProcess lost = Train("lost", token, hook: DpwaProcess.Worker))
         {
-            Task saved = relay.Output.FirstAsync(line => Regex.IsMatch(line, @"Saved the model.*\([\d,]{2,} steps"));
+            Task saved = relay.Output.FirstAsync(line => Regex.IsMatch(line, @"Saved the model.*\(step [\d,]{2,} of"));
             Assert.Same(saved, await Task.WhenAny(saved, lost.ExitCodeAsync()));
         }
 

@@ -146,7 +146,7 @@ public sealed class RotationTests : TokenTest
         await using DpwaProcess restarted = StartReader(token);
         Assert.Equal(0, await restarted.ExitCodeAsync());
         int stepsAfter = restarted.Output.All.Count(line => line.Contains("| read "));
-        Assert.InRange(stepsAfter + (long)paused["steps"]!, Steps, Steps + 5);
+        Assert.InRange(stepsAfter + (long)paused["updates"]!, Steps, Steps + 5);
         Assert.Equal(Samples, SamplesOf(rented).Union(SamplesOf(restarted)).Count());
         JsonNode complete = await ListAsync(token);
         Assert.Equal(("complete", 1), ((string?)complete["state"], (double)complete["progress"]!));

@@ -32,7 +32,7 @@ public sealed class DecisionTests : IDisposable
         Assert.Equal(
             [
                 ("w3", true, "w1 and w2 reject the model of w3 as an outlier"),
-                ("w3", true, "w3 copied the model of w1 at step 1,200, discarding 85 steps"),
+                ("w3", true, "w3 copied the model of w1, discarding 85 updates"),
                 ("w4", false, "w4 loaded new weights and averages only with peers that did the same"),
                 ("w1", false, "All 4 workers detect non-IID data"),
                 ("w1", false, "w1 and w2 wait for fast exchanges to finish"),
@@ -53,7 +53,7 @@ public sealed class DecisionTests : IDisposable
         Assert.Equal(
             [
                 ("w1", false,
-                    "All 4 workers use sparse gossip: each visits every block of the model at least once in 30 steps, "
+                    "All 4 workers use sparse gossip: each visits every block of the model at least once in 30 updates, "
                     + "and publishes up to 1.3 MB/s"),
                 ("w3", true, "w3 misses most of the peers' messages"),
             ],
@@ -95,10 +95,10 @@ public sealed class DecisionTests : IDisposable
         _cluster.Time.Advance(TimeSpan.FromMinutes(1));
         _cluster.Workers[1].Status = FakeWorker.Fresh("w2", _cluster.Time, incarnation: 2);
         Decide(new() { StateTransferSource = "w1", StateTransferStep = 600 }, 1);
-        await ExpectAsync((Started, "w2 restarted.* 100"), (ClusterEventKind.Decision, "^w2 .*w1 .*600[^0-9]*$"));
+        await ExpectAsync((Started, "w2 restarted.* 100"), (ClusterEventKind.Decision, "^w2 .*w1$"));
         await ExpectAsync();
         Decide(new() { StateTransferSource = "w3", StateTransferStep = 700, DiscardedSteps = 690 }, 1);
-        await ExpectAsync((DecisionWarning, "^w2 .*w3 .*700.* 690"));
+        await ExpectAsync((DecisionWarning, "^w2 .*w3.* 690"));
     }
 
     [Fact]

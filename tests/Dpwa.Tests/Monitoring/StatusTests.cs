@@ -2,6 +2,7 @@ using System.Net;
 using System.Text;
 using Dpwa.Cli.Watch;
 using Dpwa.Hosting;
+using Dpwa.Monitoring;
 using Dpwa.Tests.Faults.Hostile;
 using Dpwa.Tests.Support;
 using Dpwa.Transport;
@@ -85,6 +86,23 @@ public class StatusTests
         fresh.Workers[0].UpdateWait([1], 1);
         fresh.Workers[0].FinalMerge([1], 1);
         Assert.Empty((await Ask(three, withSketch: true)).Sketch);
+    }
+
+    [Fact]
+    public void The_evaluation_of_a_peer_is_bounded_and_printable()
+    {
+        using var mesh = VirtualMesh.Start(1);
+        Dictionary<string, double?> metrics = new() { ["loss\e[2J"] = 1.5, [new string('x', 1000)] = null };
+        foreach (int number in Enumerable.Range(0, 100))
+            metrics[$"metric {number}"] = number;
+        WorkerStatus sent = mesh.Workers[0].Status with { Evaluation = new Evaluation(Step: 40, metrics) };
+
+        Evaluation received = WorkerStatus.TryDecode(sent.Encode())!.Evaluation!;
+
+        Assert.Equal((40, Evaluation.MaxMetrics), (received.Step, received.Metrics.Count));
+        Assert.Equal([new("loss [2J", 1.5), new(new string('x', Evaluation.MaxNameLength), null)], received.Metrics.Take(2));
+        Assert.Null(WorkerStatus.TryDecode((sent with { Evaluation = new Evaluation(Step: -1, metrics) }).Encode()));
+        Assert.Null(WorkerStatus.TryDecode((sent with { RunStep = new(Number: -1, Total: 0) }).Encode()));
     }
 
     [Fact]

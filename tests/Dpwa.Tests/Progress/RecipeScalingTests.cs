@@ -285,7 +285,7 @@ public sealed class RecipeScalingTests
         run.AssertFactor(9, from: 0.2, to: 1);
         Assert.Equal([9], run.LoggedFactors(nameof(LogMessages.FactorPlan)));
         string summary = run.Training[0].Merged!.Summary.ToString();
-        Assert.Matches(@"Recipe: 1,600 steps, run as 80\d per worker; learning rate × 9 at the end\n", summary);
+        Assert.Matches(@"Recipe: 1,600 steps, run as 80\d updates per worker; learning rate × 9 at the end\n", summary);
     }
 
     [Theory]
@@ -315,8 +315,8 @@ public sealed class RecipeScalingTests
         using var run = new Team(worldSize) { Split = split };
         run.Start(..workers).Until(0.3);
 
-        string expected = "RecipeIsShort: This recipe is short for 10 workers: each takes 160 of its 1,600 steps, so expect a worse model "
-            + "than from one process. Train longer, or use fewer workers.";
+        string expected = "RecipeIsShort: This recipe is short for 10 workers: each makes only 160 updates for its 1,600 steps, so "
+            + "expect a worse model than from one process. Train longer, or use fewer workers.";
         IEnumerable<string> warnings = run.Training.Logged(nameof(LogMessages.RecipeIsShort)).Select(line => $"{line}");
         Assert.Equal(Enumerable.Repeat(expected, lines), warnings);
     }
@@ -329,7 +329,7 @@ public sealed class RecipeScalingTests
         run.Start(1..).Until(0.3);
 
         string warning = Assert.Single(run.Training.Logged(nameof(LogMessages.RecipeIsShort))).ToString();
-        Assert.Contains("10 workers: each takes 160 of its 1,600 steps, so the model may be worse", warning);
+        Assert.Contains("10 workers: each makes only 160 updates for its 1,600 steps, so the model may be worse", warning);
     }
 
     [Fact]

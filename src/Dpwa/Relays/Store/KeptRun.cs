@@ -3,6 +3,7 @@ using Dpwa.Membership;
 using Dpwa.Progress;
 using Dpwa.StateTransfer;
 using Dpwa.Transport.Wire;
+using static System.FormattableString;
 
 namespace Dpwa.Relays.Store;
 
@@ -20,7 +21,7 @@ internal sealed record KeptRun(Manifest Manifest, ModelInfo Info, Ledger Ledger)
     /// <summary>The position of the model in the program's steps; null if it is unknown.</summary>
     public ProgramStep? Step => ProgramStep.Of(Ledger, Manifest.Run.ProgramSteps);
 
-    /// <summary>A phrase such as "the model at step 336 of 800".</summary>
+    /// <summary>A phrase such as "the model at 42 % of the run (step 336 of 800)".</summary>
     public string Description
     {
         get
@@ -30,7 +31,9 @@ internal sealed record KeptRun(Manifest Manifest, ModelInfo Info, Ledger Ledger)
             string phrase = Manifest.Offer.IsFinal ? "the final model" : "the model";
             if (Manifest.Offer.Run > 1)
                 phrase += $" of training {Manifest.Offer.Run}";
-            return $"{phrase} at {ProgramStep.Describe(Ledger, Manifest.Run.ProgramSteps)}";
+            if (Ledger is { Plan.Exists: true, IsFull: false })
+                phrase += Invariant($" at {Math.Floor(100 * Ledger.Coverage)} % of the run");
+            return $"{phrase} ({ProgramStep.Describe(Ledger, Manifest.Run.ProgramSteps)})";
         }
     }
 

@@ -51,6 +51,20 @@ public sealed class RelayStoreTests
     }
 
     [Fact]
+    public void The_relay_and_the_status_count_the_steps_of_the_program_instead_of_the_updates_of_all_workers()
+    {
+        using var fleet = new RelayedFleet(workers: 3) { Steps = 600 };
+        PollingWorker[] workers = fleet.StartAll();
+        fleet.RunUntil(() => workers[0].Dpwa.Progress > 0.5);
+        Array.ForEach(workers, worker => worker.IsPaused = true);
+        fleet.Cluster.Run(2 * Interval);
+
+        long step = workers.Sum(worker => worker.StepsTaken) / 3;
+        Assert.EndsWith($"(step {step} of 600)", fleet.Logs.Of(nameof(LogMessages.SavedModel))[^1]["Model"], StringComparison.Ordinal);
+        Assert.InRange(workers[0].Dpwa.Status.ShownStep, step - 10, step + 10);
+    }
+
+    [Fact]
     public void A_worker_that_joins_gets_most_of_the_model_from_a_relay_that_is_faster_than_its_peers()
     {
         const int length = 1_000_000;
