@@ -92,8 +92,7 @@ internal static class LaunchMessages
         If the command does not train, or starts the program in a container, set {WorkerGroup.RequireJoinVariable}=0.
         """;
 
-    /// <summary>A worker of an older version stores plain text.</summary>
-    private static IEnumerable<MessageLine> LinesOf(string summary) => summary.Split('\n').Select(line => Parse(line) ?? Information(line));
+    private static IEnumerable<MessageLine> LinesOf(string summary) => summary.Split('\n').Select(Parse).OfType<MessageLine>();
 
     private static IEnumerable<MessageLine> Lines(LogLevel level, string text) =>
         text.Split('\n').Select(line => new MessageLine(level, line.TrimEnd()));

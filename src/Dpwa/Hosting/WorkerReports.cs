@@ -122,7 +122,8 @@ internal static class WorkerReports
         RunSummary summary = result.Summary;
         IEnumerable<MessageLine> details = $"{summary}".Split('\n').Select(MessageLine.Debug);
         bool isSaverElsewhere = summary.SavedBy is { } saver && !reports.HasMark(saver, WorkerMark.Joined);
-        IEnumerable<MessageLine> lastLines = LastLines.Of(summary, isSaverElsewhere);
+        IEnumerable<MessageLine> lastLines = LastLines.Of(summary, isSaverElsewhere)
+            .Select(line => line with { Text = line.Text.ReplaceLineEndings(" ") });
         string text = string.Join('\n', details.Concat(lastLines).Select(line => line.About(worker)));
         int priority = PriorityOf(summary, worker);
         if (summary.IsFinal || summary.IsSuspended)
