@@ -60,6 +60,10 @@ internal static class CommonOptions
 
     public static bool IsFlag(this Option option) => option is Option<bool> || option.Arity.MaximumNumberOfValues == 0;
 
+    /// <summary>Returns advice if an argument looks like a configuration file without its option; otherwise, null.</summary>
+    public static string? AdviceOnConfig(string word) =>
+        Path.GetExtension(word) is ".yaml" or ".yml" ? $"To pass a configuration file, write --config {word}." : null;
+
     /// <summary>Returns the name or the alias with which the user has passed an option.</summary>
     public static string TypedName(this OptionResult result) => result.IdentifierToken?.Value ?? result.Option.Name;
 

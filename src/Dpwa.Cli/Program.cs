@@ -57,6 +57,8 @@ internal static partial class Program
             string[] errors = command is null && parsed.UnmatchedTokens is [var word, ..]
                 ? [$"Unknown {(word.StartsWith('-') ? "option" : "command")} '{word}'."]
                 : [.. parsed.Errors.Select(error => NumberType().Replace(error.Message, "a number"))];
+            if (command is CheckCommand && parsed.UnmatchedTokens is [var file] && CommonOptions.AdviceOnConfig(file) is { } advice)
+                errors = [advice];
             Screen.PrintErrors(errors.Select(TokenArgument.Redact));
             Screen.PrintErrors(command is null ? "See 'dpwa --help'." : $"See 'dpwa {command.Name} --help'.");
             return ExitCode.Usage;

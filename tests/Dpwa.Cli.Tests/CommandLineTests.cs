@@ -22,6 +22,7 @@ public sealed class CommandLineTests : CommandTest
     /// <summary>The file two.yaml has two workers.</summary>
     [Theory]
     [InlineData("Unknown command 'nonsense'", "nonsense")]
+    [InlineData("write --config two.yaml", "check", "two.yaml")]
     [InlineData("--nonsense", "check", "--nonsense")]
     [InlineData("'--workers' as expected a number", "init", "--workers", "many")]
     [InlineData("--workers must be at least 1", "init", "--workers", "0")]

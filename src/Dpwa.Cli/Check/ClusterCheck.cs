@@ -14,6 +14,7 @@ internal enum CheckState
 {
     Running,
     OtherModel,
+    AuthFailed,
     Mismatch,
     NotRunning,
     NoPort,
@@ -115,6 +116,7 @@ internal sealed class ClusterCheck(
         CheckState state = found.Outcome switch
         {
             ProbeOutcome.Running => CheckState.Running,
+            ProbeOutcome.Mismatch when found.Failure is { Kind: FailureKind.NotAuthenticated } => CheckState.AuthFailed,
             ProbeOutcome.Mismatch => CheckState.Mismatch,
             ProbeOutcome.Refused => CheckState.NotRunning,
             ProbeOutcome.Silent or ProbeOutcome.TimedOut => CheckState.TimedOut,

@@ -203,6 +203,7 @@ internal sealed class CheckCommand : DpwaCommand
     {
         CheckState.Running => "[green]running[/]",
         CheckState.OtherModel => "[red]different model[/]",
+        CheckState.AuthFailed => "[red]auth failed[/]",
         CheckState.Mismatch => "[red]wrong process[/]",
         CheckState.NotRunning => "not running",
         CheckState.NoPort => "no fixed port",

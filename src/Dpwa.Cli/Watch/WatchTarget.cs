@@ -29,8 +29,8 @@ internal sealed class WatchTarget
         command.Validators.Add(result =>
         {
             if (HasConfig(result) && AsksForToken(result)) result.AddError("--config cannot be combined with a token or --run.");
-            if (result.GetResult(_token)?.Tokens is [var word] && Path.GetExtension(word.Value) is ".yaml" or ".yml")
-                result.AddError($"To pass a configuration file, write --config {word.Value}.");
+            if (result.GetResult(_token)?.Tokens is [var word] && CommonOptions.AdviceOnConfig(word.Value) is { } advice)
+                result.AddError(advice);
         });
     }
 

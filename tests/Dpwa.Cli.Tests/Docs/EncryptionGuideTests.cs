@@ -43,7 +43,7 @@ public sealed class EncryptionGuideTests : CommandTest
         Command check = await DpwaAsync("check", "--timeout", "60", "--json");
 
         JsonElement report = JsonDocument.Parse(check.OutputText).RootElement.GetProperty("workers")[0];
-        Assert.Equal((1, "mismatch"), (check.ExitCode, report.GetProperty("state").GetString()));
+        Assert.Equal((1, "authFailed"), (check.ExitCode, report.GetProperty("state").GetString()));
         Assert.Contains("has no key, but the local configuration requires one", $"{report.GetProperty("advice")}");
     }
 
