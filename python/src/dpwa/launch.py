@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import os
 
@@ -123,8 +124,13 @@ def init(
     return found
 
 
-def require_no_group_of_workers() -> None:
-    """Calls :func:`init`, or raises an error if a process group spans several workers."""
+def require_no_group_of_workers(name: str | None, config_file: str | os.PathLike[str] | None) -> None:
+    """Calls :func:`init`, or raises an error if a process group spans several workers.
+
+    Args:
+        name: The worker's name, if the program has passed one.
+        config_file: Its configuration, if the program has passed one.
+    """
     import torch
 
     if has_process_group() and not is_island() and torch.distributed.get_world_size() > 1:
@@ -134,7 +140,12 @@ def require_no_group_of_workers() -> None:
             "Accelerator(), and remove any call to init_process_group(). To use the whole "
             "process group as one worker instead, call dpwa.init(island=True)."
         )
-    init()
+    if name is None and config_file is None:
+        init()
+        return
+    # init() looks for the worker without these arguments, so its error may not apply.
+    with contextlib.suppress(engine.ConfigurationError):
+        init()
 
 
 def _shares_gpus(info: WorkerInfo) -> bool:

@@ -90,7 +90,7 @@ def join(
     """
     if (steps is None) == (epochs is None):
         raise TypeError("Specify the length of the run: pass either steps or epochs.")
-    launch.require_no_group_of_workers()
+    launch.require_no_group_of_workers(options.get("name"), options.get("config_file"))
     common_seed.end()
     chosen = with_environment(divide_data=divide_data, ddp_ranks=options.get("ddp_ranks"))
     divide_data = chosen["divide_data"]

@@ -135,7 +135,7 @@ class Training:
         _feed: Feed | None = None,
         **options: Any,
     ) -> None:
-        launch.require_no_group_of_workers()
+        launch.require_no_group_of_workers(name, config_file)
         common_seed.end()
         chosen = with_environment(ddp_ranks=ddp_ranks, scale_lr=scale_lr)
         recipe = Recipe(

@@ -40,6 +40,20 @@ def take_steps(net, optimizer, times=1):
         optimizer.step()
 
 
+def test_a_configuration_in_the_arguments_overrides_the_one_in_the_working_directory(
+    net, optimizer, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    worker = "{{name: {}, host: 127.0.0.1, port: {}}}".format
+    (tmp_path / "dpwa.yaml").write_text(f"workers: [{worker('w1', 1)}, {worker('w2', 2)}]")
+    (tmp_path / "own.yaml").write_text(f"workers: [{worker('own', 0)}]")
+
+    loader = dpwa.join(net, optimizer, DataLoader([0]), steps=1, name="own", config_file="own.yaml")
+
+    with loader.training as training:
+        assert training.world_size == 1
+
+
 def test_steps_after_the_merge_change_nothing_until_the_training_is_finished(
     net, optimizer, caplog
 ):

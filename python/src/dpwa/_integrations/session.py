@@ -72,7 +72,7 @@ class Session:
             raise TypeError(
                 f"Unknown argument {unknown.pop()!r}. The options are {', '.join(sorted(OPTIONS))}."
             )
-        launch.require_no_group_of_workers()
+        launch.require_no_group_of_workers(options.get("name"), options.get("config_file"))
         given = {name: value for name, value in options.items() if value is not None}
         options = with_environment(**given)
         self.ddp_ranks: int | None = options.pop("ddp_ranks", None)
