@@ -84,7 +84,7 @@ def script(tmp_path, exit_stack):
 class TestOneRun:
     def test_a_fast_and_a_slow_worker_do_the_job_of_one_process(self, script):
         script.train_alone()
-        script.train("--slow", "w2")
+        script.train("--slow", "w2", "--evaluate")
 
         script.assert_samples_of_one_process()
         assert script.read_by("w1").total() > script.read_by("w2").total()
@@ -99,6 +99,11 @@ class TestOneRun:
         for step in script.notes("steps", "w1"):
             assert step["rate"] == pytest.approx(rates[step["step"]], abs=0.1 * rates[0])
         assert script.notes("steps", "w1")[-1]["rate"] < 0.05 * rates[0]
+
+        during, after = script.notes("statuses", "w1")
+        assert (during["isEvaluating"], after["isEvaluating"]) == (True, False)
+        assert after["evaluation"]["metrics"] == {"eval_loss": 0.5}
+        assert after["runStep"]["total"] == STEPS
 
     def test_a_script_without_a_counter_is_refused_before_its_first_step(self, script):
         run = script.launch(program=["-c", NO_COUNTER])

@@ -11,6 +11,7 @@ import json
 import math
 import os
 import signal
+import sys
 import time
 from pathlib import Path
 
@@ -38,6 +39,7 @@ def parse_args():
     parser.add_argument("--kill", nargs="*", default=[], help="the workers that die at step 85")
     parser.add_argument("--overflow", help="the worker whose loss stays NaN in float16")
     parser.add_argument("--other_encoder", help="the worker whose frozen model differs")
+    parser.add_argument("--evaluate", action="store_true", help="after the first epoch")
     parser.add_argument("--deviation", default="")
     return parser.parse_args()
 
@@ -98,6 +100,18 @@ def keep_pace(args):
     while not (Path("ready-w1").exists() and Path("ready-w2").exists()):
         time.sleep(0.01)
     time.sleep(0.045 if args.slow == WORKER else 0.015)
+
+
+def note_status():
+    training = sys.modules["dpwa._process.identity"].current_training()
+    note("statuses", **training.worker.status())
+
+
+def evaluate(accelerator, loader):
+    for _ in loader:
+        note_status()
+    accelerator.log({"loss": 1.0, "eval_loss": torch.tensor(0.5), "interval": 2})
+    note_status()
 
 
 def main(args):
@@ -184,6 +198,8 @@ def main(args):
             if global_step >= args.max_train_steps:
                 break
 
+        if args.evaluate and epoch == 0:
+            evaluate(accelerator, accelerator.prepare(DataLoader([0])))
         if is_main_process:
             with open(Path(args.output_dir, f"epoch-{epoch:03}"), "a") as file:
                 print(global_step, file=file)
