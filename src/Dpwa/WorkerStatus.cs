@@ -2,7 +2,6 @@ using System.Text.Json;
 using System.Text.Json.Serialization;
 using Dpwa.Configuration;
 using Dpwa.Monitoring;
-using Dpwa.Progress;
 
 namespace Dpwa;
 

@@ -12,6 +12,7 @@ from torch import nn
 from torch.utils.data import DataLoader
 
 import dpwa
+from tests.support.clusters import cluster
 from tests.support.logs import Warnings
 from tests.support.skips import needs, needs_pytorch_2_6
 
@@ -44,11 +45,10 @@ def test_a_configuration_in_the_arguments_overrides_the_one_in_the_working_direc
     net, optimizer, tmp_path, monkeypatch
 ):
     monkeypatch.chdir(tmp_path)
-    worker = "{{name: {}, host: 127.0.0.1, port: {}}}".format
-    (tmp_path / "dpwa.yaml").write_text(f"workers: [{worker('w1', 1)}, {worker('w2', 2)}]")
-    (tmp_path / "own.yaml").write_text(f"workers: [{worker('own', 0)}]")
+    (tmp_path / "dpwa.yaml").write_text(cluster(workers=2))
+    (tmp_path / "own.yaml").write_text(cluster(workers=1))
 
-    loader = dpwa.join(net, optimizer, DataLoader([0]), steps=1, name="own", config_file="own.yaml")
+    loader = dpwa.join(net, optimizer, DataLoader([0]), steps=1, name="w1", config_file="own.yaml")
 
     with loader.training as training:
         assert training.world_size == 1

@@ -1,5 +1,5 @@
 using Dpwa.Cli.Output;
-using Dpwa.Progress;
+using Dpwa.Monitoring;
 using Spectre.Console;
 
 namespace Dpwa.Cli.Watch;

@@ -98,7 +98,7 @@ internal sealed class JoinCopier(
         bool mayUndoRollback = hasCheckpoint && saver is null && (!rollback.HasCompared || rollback.IsUndoneBy(rollback.Origin));
         string advice = hasCheckpoint && !mayUndoRollback ? $" {RollbackCheck.Remedy}." : "";
         string optimizer = own.Step > 0 ? "keeps the state of its older checkpoint" : "starts anew";
-        string position = ProgramStep.Describe(ledgers.SharedLedger(new Ledger()), programSteps);
+        string position = ledgers.SharedLedger(new Ledger()).DescribeStepOf(programSteps);
         if (orphan is { Offer.IsFinal: true })
             context.Log.FinishesFromRelay(advice);
         else if (orphan is not null)

@@ -212,9 +212,10 @@ internal static partial class LogMessages
     [LoggerMessage(
         296,
         LogLevel.Warning,
-        "Packet loss on this machine's line or on a peer's slows the exchanges: this worker makes about {Steps:N0} updates in the time "
-            + "that it needs to send its weights once. The workers then learn little from each other. Allow the congestion control BBR on "
-            + "every machine and on the relay (see 'Long and lossy lines' in the guide to networks), or use a cable instead of Wi-Fi.")]
+        "Packet loss on this machine's line or on a peer's slows the updates down: this worker makes about {Steps:N0} updates in the "
+            + "time that it needs to send its weights once. The workers then learn little from each other. Allow the congestion control "
+            + "BBR on every machine and on the relay (see 'Long and lossy lines' in the guide to networks), or use a cable "
+            + "instead of Wi-Fi.")]
     public static partial void LinkIsLossy(this ILogger logger, double steps);
 
     [LoggerMessage(
@@ -504,7 +505,8 @@ internal static partial class LogMessages
         154,
         LogLevel.Warning,
         "This worker exchanges each weight only once in {Steps:0} updates instead of {Interval}, because its host cannot keep up with "
-            + "such short steps. That reduces what the workers gain from each other. Accumulate gradients over more batches, or add cores.")]
+            + "such short steps. That reduces what the workers gain from each other. Accumulate gradients over more batches, or add "
+            + "cores.")]
     public static partial void VisitsAreRare(this ILogger logger, double steps, int interval);
 
     [LoggerMessage(

@@ -1,4 +1,5 @@
 using System.Numerics.Tensors;
+using Dpwa.Monitoring;
 
 namespace Dpwa.Progress;
 
@@ -228,6 +229,13 @@ internal sealed class Ledger
         Abandoned += before - Gaps.Length;
         return before - Gaps.Length;
     }
+
+    /// <summary>Returns the model's position in a program of so many steps; null without a plan, or if that number is 0.</summary>
+    public ProgramStep? StepOf(long programSteps) => Plan.Exists && programSteps > 0 ? ProgramStep.At(Coverage, programSteps) : null;
+
+    /// <summary>Returns the <see cref="StepOf"/> in words, or the model's updates if that is not known.</summary>
+    public string DescribeStepOf(long programSteps) =>
+        StepOf(programSteps)?.ToString() ?? FormattableString.Invariant($"{ContainedSteps:N0} updates");
 
     public void CopyFrom(Ledger other)
     {

@@ -19,7 +19,7 @@ internal sealed record RunDescription(
     /// <inheritdoc cref="RollbackCheck.Origin"/>
     public ulong Origin { get; init; }
 
-    /// <summary>The <see cref="Progress.ProgramStep.Total"/>, with which a relay can name the step of its model.</summary>
+    /// <summary>The <see cref="Monitoring.ProgramStep.Total"/>, with which a relay can name the step of its model.</summary>
     public long ProgramSteps { get; init; }
 
     public static RunDescription From(Schema.RunDescription? fields)

@@ -63,7 +63,7 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaLedgers ledgers, Da
         }
     }
 
-    /// <summary>The <see cref="ProgramStep.Total"/>, as of the last call of <see cref="ReadLedger"/>. Any thread may read it.</summary>
+    /// <summary>The <see cref="Monitoring.ProgramStep.Total"/>, as of the last <see cref="ReadLedger"/>, for any thread.</summary>
     public long ProgramSteps { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>The number of steps, by any workers, that count as one global step.</summary>

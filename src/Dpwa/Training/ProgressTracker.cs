@@ -1,5 +1,6 @@
 using Dpwa.Execution;
 using Dpwa.Membership;
+using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Replication;
 

@@ -1,6 +1,5 @@
 using Dpwa.Cli.Watch;
 using Dpwa.Monitoring;
-using Dpwa.Progress;
 
 namespace Dpwa.Cli.Tests.Watch;
 

@@ -30,7 +30,7 @@ public sealed class FrontDoorTests : IDisposable
     [Fact]
     public void The_C_interface_uses_only_the_listed_types()
     {
-        string[] texts = ["CheckpointState", "WorkerStatus", "ConfigurationReader"];
+        string[] texts = ["CheckpointState", "WorkerStatus", "Evaluation", "ConfigurationReader"];
         string[] process = ["OpenSockets", "SingleLogger"];
         AssertSame([.. Door, .. Values, .. Functions, .. texts, .. Devices, .. process], InternalTypesUsedBy("Dpwa.Native"));
     }

@@ -1,5 +1,6 @@
 using Dpwa.Checkpoints;
 using Dpwa.Membership;
+using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.StateTransfer;
 using Dpwa.Transport.Wire;
@@ -19,7 +20,7 @@ internal sealed record KeptRun(Manifest Manifest, ModelInfo Info, Ledger Ledger)
     public double? Progress => Ledger.Plan.Exists ? Ledger.Coverage : null;
 
     /// <summary>The position of the model in the program's steps; null if it is unknown.</summary>
-    public ProgramStep? Step => ProgramStep.Of(Ledger, Manifest.Run.ProgramSteps);
+    public ProgramStep? Step => Ledger.StepOf(Manifest.Run.ProgramSteps);
 
     /// <summary>A phrase such as "the model at 42 % of the run (step 336 of 800)".</summary>
     public string Description
@@ -33,7 +34,7 @@ internal sealed record KeptRun(Manifest Manifest, ModelInfo Info, Ledger Ledger)
                 phrase += $" of training {Manifest.Offer.Run}";
             if (Ledger is { Plan.Exists: true, IsFull: false })
                 phrase += Invariant($" at {Math.Floor(100 * Ledger.Coverage)} % of the run");
-            return $"{phrase} ({ProgramStep.Describe(Ledger, Manifest.Run.ProgramSteps)})";
+            return $"{phrase} ({Ledger.DescribeStepOf(Manifest.Run.ProgramSteps)})";
         }
     }
 

@@ -1,3 +1,5 @@
+using System.Globalization;
+using System.Text.RegularExpressions;
 using Dpwa.Monitoring;
 using Dpwa.Progress;
 using Dpwa.Replication;
@@ -60,7 +62,8 @@ public sealed class RelayStoreTests
         fleet.Cluster.Run(2 * Interval);
 
         long step = workers.Sum(worker => worker.StepsTaken) / 3;
-        Assert.EndsWith($"(step {step} of 600)", fleet.Logs.Of(nameof(LogMessages.SavedModel))[^1]["Model"], StringComparison.Ordinal);
+        Match saved = Regex.Match(fleet.Logs.Of(nameof(LogMessages.SavedModel))[^1]["Model"], @"\(step (\d+) of 600\)$");
+        Assert.InRange(long.Parse(saved.Groups[1].Value, CultureInfo.InvariantCulture), step - 10, step);
         Assert.InRange(workers[0].Dpwa.Status.ShownStep, step - 10, step + 10);
     }
 

@@ -1,6 +1,6 @@
 using static System.FormattableString;
 
-namespace Dpwa.Progress;
+namespace Dpwa.Monitoring;
 
 /// <summary>A position in the steps that the user's program counts, such as a Trainer's <c>global_step</c>.</summary>
 /// <remarks>
@@ -16,13 +16,6 @@ internal readonly record struct ProgramStep(long Number, long Total)
 
     /// <summary>Returns the position at a progress from 0 to 1.</summary>
     public static ProgramStep At(double progress, long total) => new((long)(progress * total + Tolerance), total);
-
-    /// <summary>Returns the position of a model; null if it has no plan, or the length is not known.</summary>
-    public static ProgramStep? Of(Ledger model, long total) => model.Plan.Exists && total > 0 ? At(model.Coverage, total) : null;
-
-    /// <summary>Returns the step of a model in words, or its updates if the step is not known.</summary>
-    public static string Describe(Ledger model, long total) =>
-        Of(model, total)?.ToString() ?? Invariant($"{model.ContainedSteps:N0} updates");
 
     /// <summary>Returns a phrase such as "step 336 of 800".</summary>
     public override string ToString() => Total > 0 ? Invariant($"step {Number:N0} of {Total:N0}") : Invariant($"step {Number:N0}");
