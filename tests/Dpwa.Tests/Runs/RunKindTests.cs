@@ -152,9 +152,9 @@ public sealed class RunKindTests : IDisposable
         Assert.Equal(
             """
             The run ended at 20 % of the planned training, because all remaining workers left their training loops or were shut down.
-              Worker  Steps  Samples  Share   Idle    Sent  Contribution
-              w1         30      240   50 %  0.0 s  0.1 MB  included
-              w2         30      240   50 %  0.0 s  0.1 MB  included
+              Worker  Updates  Samples  Share   Idle    Sent  Contribution
+              w1           30      240   50 %  0.0 s  0.1 MB  included
+              w2           30      240   50 %  0.0 s  0.1 MB  included
               Samples: 480 of 2,400 read, 1,920 unread, 0 read twice
               Training loss: 1 in the last steps
               Time: 3.0 s, of which the start-up took 0.0 s, and the final merge took 0.0 s
