@@ -124,7 +124,9 @@ def init(
     return found
 
 
-def require_no_group_of_workers(name: str | None, config_file: str | os.PathLike[str] | None) -> None:
+def require_no_group_of_workers(
+    name: str | None, config_file: str | os.PathLike[str] | None
+) -> None:
     """Calls :func:`init`, or raises an error if a process group spans several workers.
 
     Args:

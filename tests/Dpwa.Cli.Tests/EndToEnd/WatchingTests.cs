@@ -23,7 +23,7 @@ public sealed class WatchingTests : CommandTest
         Assert.All(status.GetProperty("workers").EnumerateArray(), worker =>
         {
             Assert.Equal("running", worker.GetProperty("state").GetString());
-            Assert.NotEqual(0, worker.GetProperty("step").GetInt64());
+            Assert.NotEqual(0, worker.GetProperty("updates").GetInt64());
             Assert.NotEqual(0, worker.GetProperty("exchanges").GetInt64());
             Assert.NotEqual(0, worker.GetProperty("bytesIn").GetInt64());
             Assert.InRange(worker.GetProperty("score").GetDouble(), 10, 1000);
@@ -43,7 +43,7 @@ public sealed class WatchingTests : CommandTest
 
         long[] steps =
         [.. (await TopAsync("--rounds", "3", "--json")).Select(line =>
-            JsonDocument.Parse(line).RootElement.GetProperty("workers")[0].GetProperty("step").GetInt64())];
+            JsonDocument.Parse(line).RootElement.GetProperty("workers")[0].GetProperty("updates").GetInt64())];
         Assert.Equal(3, steps.Length);
         Assert.Equal(steps.Order(), steps);
         IReadOnlyList<string> lines = await TopAsync("--rounds", "2");

@@ -230,7 +230,7 @@ class ScriptWorker:
     # Evaluations.
 
     def evaluate(self, batches: Iterator[Any]) -> Iterator[Any]:
-        """Yields the batches of another prepared loader, which scripts have for their evaluation."""
+        """Yields the batches of another prepared loader, which a script has for evaluations."""
         with evaluations.evaluating(self._training):
             yield from batches
 
