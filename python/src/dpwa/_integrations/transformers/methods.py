@@ -74,7 +74,7 @@ def evaluate(worker: TrainerWorker, original: Function, *args: Any, **kwargs: An
 
 def _is_statistic(name: object) -> bool:
     """Returns whether a result of ``evaluate()`` says nothing about the model."""
-    return str(name).endswith(("epoch", "_runtime", "_time", "_per_second", "tokens_seen"))
+    return str(name).endswith(("epoch", "runtime", "preparation_time", "per_second", "tokens_seen"))
 
 
 def train(worker: TrainerWorker, original: Function, *args: Any, **kwargs: Any) -> object:
