@@ -276,11 +276,12 @@ class TestOneRun:
                 assert batch["rate"] == pytest.approx(expected["rate"], abs=5e-8), number
 
     def test_two_workers_leave_one_folder_and_only_one_logs_and_uploads(self, yolo, tmp_path):
-        yolo.finish(yolo.start_workers(yolo.program(together=["w1", "w2"])))
+        yolo.finish(yolo.start_workers(yolo.program(together=["w1", "w2"], notes_evaluations=True)))
         yolo.assert_all_read(at_most=1.3)
         assert epochs_in(yolo.run_folder("pc"))[-1] == EPOCHS
         assert ", accumulation 2 instead of 4, " in yolo.log("pc")
         assert yolo.values("on_fit_epoch_end", "w2")
+        assert "metrics/mAP50(B)" in yolo.values("evaluation", "w1")[-1]["metrics"]
         for event in ("on_model_save", "on_train_end", "logger_on_pretrain_routine_start"):
             assert yolo.values(event, "w1"), event
             assert yolo.values(event, "w2") == [], event

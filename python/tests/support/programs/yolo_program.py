@@ -24,6 +24,7 @@ class Script:
     arguments: dict
     #: The workers that take their first batch together.
     together: list = field(default_factory=list)
+    notes_evaluations: bool = False
     #: By worker: the epoch in whose first batch it waits, and the file among the notes to wait for.
     pauses: dict = field(default_factory=dict)
     #: By worker: the epoch in whose first batch it dies.
@@ -136,6 +137,11 @@ def unfreeze(trainer):
         trainer.model.model[:2].requires_grad_()
 
 
+def note_evaluation(trainer):
+    training = sys.modules["dpwa._process.identity"].current_training()
+    note(evaluation=training.worker.status()["evaluation"])
+
+
 script = Script(**json.loads(sys.argv[1]))
 model = YOLO(script.arguments.pop("model"))
 for name in ("on_model_save", "on_fit_epoch_end", "on_train_end"):
@@ -143,6 +149,8 @@ for name in ("on_model_save", "on_fit_epoch_end", "on_train_end"):
 for name in ("on_pretrain_routine_start", "on_fit_epoch_end"):
     model.add_callback(name, note_event(name, is_logger=True))
 model.add_callback("on_train_epoch_start", unfreeze)
+if script.notes_evaluations:
+    model.add_callback("on_model_save", note_evaluation)
 if script.has_probe:
     model.add_callback("on_train_epoch_end", train_probe)
 results = model.train(trainer=Trainer, **script.arguments)
