@@ -198,6 +198,7 @@ def main() -> None:
     (folder / "python").write_text(f'#!/bin/sh\nexec {before} "$@" {after}\n')
     (folder / "python").chmod(0o755)
     os.environ["PATH"] = f"{folder}:{os.environ['PATH']}"
+    os.environ["PYTHON_EXEC"] = str(folder / "python")  # dpwa run prefers its own interpreter
 
     print(f"The logs are in {folder}.", flush=True)
     for name in options.runs:
