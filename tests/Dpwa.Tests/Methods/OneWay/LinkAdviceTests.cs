@@ -16,8 +16,9 @@ public sealed class LinkAdviceTests
     public void The_warning_names_the_transfer_time_of_the_estimate_for_any_type_of_weights(ElementType type)
     {
         const double megabits = 0.1;
-        var trial = new TrialReport { Method = GossipMethods.Sparse, Weights = Weights, StepSeconds = RandomWeights.StepTime.TotalSeconds };
-        double estimated = new TrialEstimate(trial).On(megabits).TransferTime;
+        double seconds = RandomWeights.StepTime.TotalSeconds;
+        var trial = new TrialReport { Method = GossipMethods.Sparse, Weights = Weights, UpdateSeconds = seconds, MaxUpload = megabits };
+        double estimated = new TrialEstimate(trial, PlannedRoute.Direct).TransferTime;
         using var run = new RandomWeights(type) { Network = new VirtualNetworkSettings { BytesPerSecond = megabits * 1e6 / 8 } };
 
         run.Train(300);
