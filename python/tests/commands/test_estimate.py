@@ -155,6 +155,24 @@ class TestFrameworks:
         assert estimate["alone"]["seconds"]["evaluations"] >= 80 * SECONDS_PER_EVALUATION
         assert estimate["stepSeconds"] < SECONDS_PER_EVALUATION / 4
 
+    @needs("lightning")
+    def test_lightning_times_its_validation_after_a_resume(self, estimator):
+        subprocess.run(
+            [sys.executable, PROGRAM, "lightning_checkpoint"], cwd=estimator.work, check=True
+        )
+        for name in "finally", "at-exit":
+            (estimator.work / name).unlink()
+
+        estimate = estimator.assert_estimate([PROGRAM, "validating_lightning", "out/last.ckpt"])
+
+        assert estimate["alone"]["seconds"]["evaluations"] >= 80 * SECONDS_PER_EVALUATION
+
+    @needs("transformers")
+    def test_a_worker_with_its_own_data_takes_all_steps_of_its_epochs(self, estimator):
+        (estimator.work / "out").mkdir()
+        estimator.variables["DPWA_DIVIDE_DATA"] = "0"
+        estimator.assert_estimate([PROGRAM, "trainer"], steps=120, stepsPerWorker=120)
+
     @needs("accelerate")
     def test_the_short_last_step_of_each_epoch_counts(self, estimator):
         estimator.assert_estimate([PROGRAM, "five_samples"], steps=1000, stepsPerWorker=250)

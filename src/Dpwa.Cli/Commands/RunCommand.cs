@@ -105,7 +105,7 @@ internal sealed class RunCommand : DpwaCommand
         Validators.Add(result =>
         {
             if (_typed.Command is []) result.AddError("The program is missing, as in 'dpwa run --workers 2 train.py'.");
-            string? problem = _estimate.Problem(result) ?? (_estimate.IsOn(result) ? null : _joining.Problem(result));
+            string? problem = _estimate.Problem(result) ?? _joining.Problem(result, isEstimate: _estimate.IsOn(result));
             if (problem is not null) result.AddError(problem);
             if (result.GetResult(_names) is not { Implicit: false } names) return;
             if (result.GetResult(_workers) is { Implicit: false }) result.AddError("--names and --workers cannot be combined.");

@@ -7,7 +7,7 @@ namespace Dpwa.Cli.Estimate;
 internal sealed class EstimateTable(IReadOnlyList<TrialEstimate> estimates, Prices prices, Ansi ansi)
 {
     private const int LabelWidth = 28;
-    private const int CellWidth = 14;
+    private const int CellWidth = 15;
 
     private readonly TrialReport _trial = estimates[0].Trial;
     private readonly RunTimes? _alone = estimates[0].TimesAlone;
@@ -79,8 +79,12 @@ internal sealed class EstimateTable(IReadOnlyList<TrialEstimate> estimates, Pric
         return (label.PadRight(LabelWidth) + string.Concat(cells)).TrimEnd();
     }
 
-    private static string NameOf(PlannedRoute route) =>
-        route is PlannedRoute.ThroughRelay or PlannedRoute.ThroughFirstMachine ? "behind NAT" : "open ports";
+    private static string NameOf(PlannedRoute route) => route switch
+    {
+        PlannedRoute.ThroughRelay => "behind NAT",
+        PlannedRoute.ThroughFirstMachine => "one open port",
+        _ => "open ports",
+    };
 
     private static string Money(double? amount) => amount?.ToString("N2") ?? Numbers.Unknown;
 }

@@ -34,7 +34,7 @@ internal sealed partial class EstimateText(IReadOnlyList<TrialEstimate> estimate
     {
         yield return Heading("Your program");
         yield return Field("Length", DescribeLength());
-        yield return Field("Step", EstimateTable.Duration(_trial.StepSeconds!.Value));
+        yield return Field("Step", $"{EstimateTable.Duration(_trial.StepSeconds!.Value)}; measure again if this machine was busy");
         yield return Field("Trained weights", Count(_trial.Weights));
         yield return Field("Method", _trial.Method + DescribeAccumulation());
         if (_trial.Resumes) yield return Field("Checkpoint", "resumed, but the estimate is for the whole run");
@@ -78,7 +78,7 @@ internal sealed partial class EstimateText(IReadOnlyList<TrialEstimate> estimate
         ];
         if (!_estimate.IsSparse) sentences.Add("The traffic is an upper bound.");
         if (prices == new Prices()) sentences.Add("For the cost, pass --price and --price-per-gb.");
-        sentences.Add("See docs/guides/will-it-pay-off.md.");
+        sentences.Add("See Dpwa's docs/guides/will-it-pay-off.md.");
         yield return ansi.Colour(Wrap(string.Join(' ', sentences), indent: ""), Ansi.Dim);
     }
 

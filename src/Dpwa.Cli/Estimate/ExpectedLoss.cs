@@ -63,6 +63,6 @@ internal static class ExpectedLoss
 
     private static string AdviseFactor(TrialReport trial) =>
         trial.RecipeStepsPerUpdate > 1 && trial.CautiousLrFactor is { } factor && factor > trial.LrFactor
-            ? $" If your learning rate is far below the best one, pass --lr-factor {factor:0.##}."
+            ? $" If one process also tolerates ten times your learning rate, pass --lr-factor {factor:0.##}."
             : "";
 }

@@ -46,8 +46,8 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names, 
 
     public Option[] All => [_invite, _join, _run, _address, _port, _via, _wait];
 
-    /// <summary>Returns what is wrong with a combination of options, or null.</summary>
-    public string? Problem(CommandResult result)
+    /// <summary>Returns what is wrong with a combination of options, or null. An estimate may plan any number of workers.</summary>
+    public string? Problem(CommandResult result, bool isEstimate)
     {
         bool Has(Option option) => result.GetResult(option) is { Implicit: false };
         string? perMachine = result.GetResult(torchrun.PerMachine)?.TypedName();
@@ -59,7 +59,8 @@ internal sealed class JoinOptions(Option<int?> workers, Option<string[]> names, 
             (true, _) when !Has(workers) => "--invite requires --workers, the total number of workers on all machines.",
             (_, false) when Has(_run) => "--run requires --join.",
             (true, _) when Has(_via) => "--via requires --join. To put another address into the token, use --address.",
-            (_, true) when Has(workers) => "--workers cannot be combined with --join. To start several workers here, use --nproc-per-node.",
+            (_, true) when Has(workers) && !isEstimate =>
+                "--workers cannot be combined with --join. To start several workers here, use --nproc-per-node.",
             _ when Has(names) && perMachine is not null => $"--names and {perMachine} cannot be combined.",
             (false, false) when Has(workers) && perMachine is not null =>
                 $"--workers and {perMachine} mean the same without --invite. Pass only one of them.",

@@ -71,8 +71,15 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
     /// <summary>The additional host memory of a worker at its peak, mostly its anchor; null unless the method is sparse gossip.</summary>
     public double? HostBytes => IsSparse ? trial.ModelBytes + UpdateBytesPerWeight * trial.Weights + EngineBytes : null;
 
-    /// <summary>T at the run's upload; see <see cref="LinkAdvice.TransferTime"/>.</summary>
-    public double TransferTime => LinkAdvice.TransferTime(trial.Weights, bytesPerStep: LinkRate * UpdateSeconds);
+    /// <summary>T at the run's upload, of which a machine that forwards has less; see <see cref="LinkAdvice.TransferTime"/>.</summary>
+    public double TransferTime
+    {
+        get
+        {
+            double rate = route == PlannedRoute.ThroughFirstMachine ? LinkRate / Peers : LinkRate;
+            return LinkAdvice.TransferTime(trial.Weights, bytesPerStep: rate * UpdateSeconds);
+        }
+    }
 
     /// <summary>The times of one machine that trains on the same samples; null if the length of the run is unknown.</summary>
     public RunTimes? TimesAlone => Times is { } all ? all with { FirstCopy = 0, Training = Workers * all.Training, End = 0 } : null;

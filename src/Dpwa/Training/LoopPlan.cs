@@ -112,7 +112,8 @@ internal sealed class LoopPlan(WorkerContext context, ReplicaLedgers ledgers, Da
     public double StepsFor(long samples) => samples / WorkersPerStep / Ledger.Plan.Batch;
 
     /// <summary>Returns the steps that each of so many equal workers takes; 0 if they are not known.</summary>
-    public double StepsPerWorker(int workers) => Math.Ceiling(FullSteps / MeanShareOfBatch / workers - 1e-6);
+    public double StepsPerWorker(int workers) =>
+        Request is { Data: DataKind.Own } ? Steps : Math.Ceiling(FullSteps / MeanShareOfBatch / workers - 1e-6);
 
     /// <summary>Sets the <see cref="Request"/>, and returns it as it applies to this worker.</summary>
     public PlanRequest Begin(PlanRequest request)

@@ -89,6 +89,7 @@ public sealed class TrialRunTests : CommandTest
     [Theory]
     [InlineData("--detach")]
     [InlineData("--names", "w1")]
+    [InlineData("--run", "first")]
     [InlineData("--price", "-1")]
     [InlineData("--workers", "1")]
     public async Task Options_that_do_not_fit_a_trial_are_refused(params string[] options)

@@ -56,6 +56,7 @@ public sealed class TrialEstimateTests
         var trial = new TrialReport { Method = GossipMethods.Sparse, Weights = 40_000_000, UpdateSeconds = 0.5, MaxUpload = 20 };
 
         Assert.Equal(128, new TrialEstimate(trial, PlannedRoute.Direct).TransferTime, tolerance: 1e-6);
+        Assert.Equal(3 * 128, new TrialEstimate(trial with { Workers = 4 }, PlannedRoute.ThroughFirstMachine).TransferTime, 1e-6);
     }
 
     [Fact]

@@ -64,7 +64,7 @@ def with_repeats(net):
     Repeating(net, args, train_dataset=SAMPLES).train()
 
 
-def with_lightning(net, validation=None, **options):
+def with_lightning(net, validation=None, resumed=None, **options):
     import lightning as L
 
     class Module(L.LightningModule):
@@ -87,11 +87,17 @@ def with_lightning(net, validation=None, **options):
     trainer = L.Trainer(
         accelerator="cpu", max_epochs=2, log_every_n_steps=1, callbacks=checkpoint, **options
     )
-    trainer.fit(Module(), DataLoader(SAMPLES, 8), validation)
+    trainer.fit(Module(), DataLoader(SAMPLES, 8), validation, ckpt_path=resumed)
 
 
-def with_validating_lightning(net):
-    with_lightning(net, DataLoader(SAMPLES[:8], 8), val_check_interval=2, num_sanity_val_steps=0)
+def with_lightning_checkpoint(net):
+    with_lightning(net, max_steps=5)
+
+
+def with_validating_lightning(net, resumed=None):
+    with_lightning(
+        net, DataLoader(SAMPLES[:8], 8), resumed, val_check_interval=2, num_sanity_val_steps=0
+    )
 
 
 def with_five_samples(net):

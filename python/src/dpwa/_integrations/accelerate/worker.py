@@ -34,11 +34,11 @@ CHECKED_STEP = 3
 MANY_EPOCHS = 20
 SHORT_EPOCH = 50
 
-# A script logs its evaluations like everything else, so only the names of the metrics tell them.
-EVALUATION_METRIC = re.compile(
-    r"(?<![a-z])(eval|evaluation|val|valid|validation|test)(?![a-z])|^(accuracy|perplexity)$",
-    re.IGNORECASE,
-)
+# A script logs its evaluations like everything else, so their names must tell them. Those of the
+# second pattern may also belong to the training, unless the script has just read another loader.
+EVALUATION = r"(eval|evaluation|val|valid|validation|test)(?![a-z])"
+CERTAIN_METRIC = re.compile(rf"^{EVALUATION}", re.IGNORECASE)
+LIKELY_METRIC = re.compile(rf"(?<![a-z]){EVALUATION}|^(accuracy|perplexity)$", re.IGNORECASE)
 
 
 class ScriptWorker:
@@ -83,6 +83,7 @@ class ScriptWorker:
         self._counter = StepCounter(script.counter, first_step)
         self._epoch = script.first_epoch
         self._steps = 0  #: the script's optimizer steps, including those without effect
+        self._evaluated_at: int | None = None  #: their number when it last read another loader
         self._batches = 0  #: the batches that it has got since the last one
         self._trained_batches = 0  #: those of them that it has computed gradients for
         self._has_gradients = False  #: whether it has done so for the current batch
@@ -231,12 +232,14 @@ class ScriptWorker:
 
     def evaluate(self, batches: Iterator[Any]) -> Iterator[Any]:
         """Yields the batches of another prepared loader, which a script has for evaluations."""
+        self._evaluated_at = self._steps
         with evaluations.evaluating(self._training):
             yield from batches
 
     def logs(self, values: dict[str, object]) -> None:
         """Notes a call of ``accelerator.log()``."""
-        metrics = {name: one for name, one in values.items() if EVALUATION_METRIC.search(str(name))}
+        pattern = LIKELY_METRIC if self._evaluated_at == self._steps else CERTAIN_METRIC
+        metrics = {name: one for name, one in values.items() if pattern.search(str(name))}
         evaluations.report(self._training, self._counter.step, metrics)
 
     # The end.

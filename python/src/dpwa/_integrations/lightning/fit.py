@@ -236,7 +236,7 @@ class Fit:
             for name, value in self._trainer.callback_metrics.items()
             if value is not self._metrics_before_validation.get(name)
         }
-        evaluations.report(session.training, self.plan.start.steps_before + session.step, metrics)
+        evaluations.report(session.training, session.step, metrics)
         self.update_role()
 
     # The end.

@@ -288,7 +288,8 @@ class RunLoops:
         """Replaces Lightning's test for a multiple of the interval, which a step may jump over."""
         trainer = self._trainer
         if self._trial_validation:
-            return self._trial_validation.begin()
+            # After a resume, Lightning also asks before the first batch, but does not validate.
+            return self._own_batches > 0 and self._trial_validation.begin()
         if internals.validation_interval(trainer) is None or trainer.should_stop:
             return decide(fetcher)
         return self._is_validation_due and internals.validates_in_this_epoch(trainer)

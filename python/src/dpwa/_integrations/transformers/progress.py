@@ -6,8 +6,10 @@ A worker does only a part of the work, so its numbers are overwritten after each
 
 from __future__ import annotations
 
+import contextlib
 import enum
 import math
+from collections.abc import Iterator
 
 import torch
 from transformers import Trainer, TrainerState, TrainingArguments
@@ -114,13 +116,14 @@ class Progress:
         if math.isfinite(mean_loss):
             loss_sum.fill_(mean_loss * steps)
 
-    def evaluate_if_trial(self) -> None:
-        """Replaces the Trainer's evaluations with the one that ``dpwa run --estimate`` times."""
+    @contextlib.contextmanager
+    def timing_trial(self) -> Iterator[None]:
+        """In a trial, lets the Trainer evaluate only within the first of these blocks."""
         if self._trial_evaluation is None:
+            yield
             return
-        self._trainer.control.should_evaluate = False
-        if self._trial_evaluation.begin():
-            self._trainer.evaluate()
+        self._trainer.control.should_evaluate = self._trial_evaluation.begin()
+        yield
         self._trial_evaluation.end()
 
     def _count_evaluations(self, state: TrainerState) -> int | None:
