@@ -65,7 +65,7 @@ internal sealed class TrialRun(LaunchRequest request, PlannedRun planned, bool p
 
     /// <summary>Workers that a configuration lists or discovers must reach each other. Any others need a token.</summary>
     private static PlannedRoute[] RoutesOf(DpwaOptions settings) =>
-        WorkerNames.AllWorkers(settings).Count() > 1 || settings.Discovery is not null ? [PlannedRoute.Direct] : PlannedRun.WithRelay;
+        WorkerNames.AllWorkers(settings).Count > 1 || settings.Discovery is not null ? [PlannedRoute.Direct] : PlannedRun.WithRelay;
 
     private async Task<WorkerSpec> PlanAsync(DpwaOptions settings, LogDirectory directory, StateStore folder, CancellationToken ct)
     {
