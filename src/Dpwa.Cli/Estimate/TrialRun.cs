@@ -23,6 +23,8 @@ internal sealed class TrialRun(LaunchRequest request, PlannedRun planned, bool p
 {
     private const int DefaultWorkers = 4;
 
+    private const string Measuring = "Measuring a few steps of the program…";
+
     /// <summary>The number of the program's last lines that are shown if the trial fails.</summary>
     private const int MaxLines = 40;
 
@@ -106,6 +108,7 @@ internal sealed class TrialRun(LaunchRequest request, PlannedRun planned, bool p
         };
         List<PosixSignalRegistration> handlers = [.. Signals.Select(signal => PosixSignalRegistration.Create(signal, Interrupt))];
         ShowStatus("");
+        if (_footer is null && !printsJson) Console.Error.WriteLine(Measuring);
         long began = Stopwatch.GetTimestamp();
         Task<IReadOnlyList<WorkerResult>> running = group.RunAsync();
         await ProcessTree.WaitAsync(() => running.IsCompleted || ReadReport() is not null, TimeSpan.MaxValue);
@@ -137,7 +140,7 @@ internal sealed class TrialRun(LaunchRequest request, PlannedRun planned, bool p
     }
 
     private void ShowStatus(string lastLine) =>
-        _footer?.Draw(["Measuring a few steps of the program…", Ansi.OnOutput.Colour(lastLine, Ansi.Dim)]);
+        _footer?.Draw([Measuring, Ansi.OnOutput.Colour(lastLine, Ansi.Dim)]);
 
     private int PrintEstimate(TrialReport report, PlannedRoute[] routes)
     {

@@ -64,7 +64,7 @@ internal sealed class PulledRun : IDisposable
         if (!results[0].IsSuccess) return signals.ExitCode ?? ExitCode.Failed;
         if (!Model.WasLoaded)
             throw new LaunchException("The program has ended without taking the model, so its files are not that run's.");
-        Console.Out.WriteLine("The program has got the final model, and has finished without a step.");
+        Console.Out.WriteLine("The program has finished with the final model. It took no step, so ignore its training statistics.");
         return ExitCode.Ok;
     }
 

@@ -82,7 +82,7 @@ public sealed class TrialRunTests : CommandTest
         Command dpwa = await DpwaAsync("run", "--estimate", "--", "sh", "-c", $"echo last words; exit {exitCode}");
 
         Assert.Equal((1, ""), (dpwa.ExitCode, dpwa.OutputText));
-        Assert.StartsWith("last words", dpwa.ErrorText);
+        Assert.Matches("^Measuring .*\nlast words", dpwa.ErrorText);
         Assert.Contains(reason, dpwa.ErrorText);
     }
 
