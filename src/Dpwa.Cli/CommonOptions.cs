@@ -67,8 +67,16 @@ internal static class CommonOptions
     /// <summary>Returns the name or the alias with which the user has passed an option.</summary>
     public static string TypedName(this OptionResult result) => result.IdentifierToken?.Value ?? result.Option.Name;
 
-    public static Option<T> AtLeast<T>(this Option<T> option, double least) =>
-        option.Check(value => value >= least, $"must be at least {least}");
+    /// <summary>Sets the lower limit, which every number has. It also refuses a comma, with which 0,40 would be read as 40.</summary>
+    public static Option<T> AtLeast<T>(this Option<T> option, double least)
+    {
+        option.Validators.Add(result =>
+        {
+            if (result.Tokens is [var token] && token.Value.Contains(','))
+                result.AddError($"{option.Name} must have no comma. Write a fraction with a point, as in 0.5.");
+        });
+        return option.Check(value => value >= least, $"must be at least {least}");
+    }
 
     public static Option<T> AtMost<T>(this Option<T> option, double most) =>
         option.Check(value => value <= most, $"must be at most {most}");

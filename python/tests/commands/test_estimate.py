@@ -147,12 +147,12 @@ class TestFrameworks:
             pytest.param("validating_lightning", marks=needs("lightning")),
         ],
     )
-    def test_one_evaluation_is_timed_and_is_no_part_of_the_steps(self, estimator, program):
+    def test_one_evaluation_is_timed_without_the_hooks_that_save(self, estimator, program):
         (estimator.work / "out").mkdir()
 
-        estimate = estimator.assert_estimate([PROGRAM, program], steps=160, evaluations=80)
+        estimate = estimator.assert_estimate([PROGRAM, program], evaluations=8)
 
-        assert estimate["alone"]["seconds"]["evaluations"] >= 80 * SECONDS_PER_EVALUATION
+        assert estimate["alone"]["seconds"]["evaluations"] >= 8 * SECONDS_PER_EVALUATION
         assert estimate["stepSeconds"] < SECONDS_PER_EVALUATION / 4
 
     @needs("lightning")
@@ -165,7 +165,7 @@ class TestFrameworks:
 
         estimate = estimator.assert_estimate([PROGRAM, "validating_lightning", "out/last.ckpt"])
 
-        assert estimate["alone"]["seconds"]["evaluations"] >= 80 * SECONDS_PER_EVALUATION
+        assert estimate["alone"]["seconds"]["evaluations"] >= 8 * SECONDS_PER_EVALUATION
 
     @needs("transformers")
     def test_a_worker_with_its_own_data_takes_all_steps_of_its_epochs(self, estimator):

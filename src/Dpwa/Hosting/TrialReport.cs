@@ -4,7 +4,7 @@ using Dpwa.Storage;
 
 namespace Dpwa.Hosting;
 
-/// <summary>The evaluations of a run, of which the integration of a framework has timed one.</summary>
+/// <summary>The evaluations of a run, of which the trial has timed one.</summary>
 /// <param name="Count">Their number.</param>
 /// <param name="Seconds">The duration of one.</param>
 internal sealed record TrialEvaluations(int Count, double Seconds);
@@ -15,22 +15,19 @@ internal sealed record TrialReport
 {
     private const string Entry = "report.json";
 
-    /// <summary>The Python package writes this entry.</summary>
-    private const string EvaluationsEntry = "evaluations.json";
-
     /// <summary>The updates that the worker has made, including its warm-up.</summary>
     public int UpdatesMade { get; init; }
 
     /// <summary>The usual duration of an update after the warm-up; null if the training has ended too early.</summary>
     public double? UpdateSeconds { get; init; }
 
-    /// <summary>The time that all updates of the trial would have taken if the first ones were as fast as the others.</summary>
+    /// <summary>The time of the trial's updates and evaluations if the first updates had been as fast as the others.</summary>
     public double TrainingSeconds { get; init; }
 
-    /// <summary>The rest of the trial's time, without its evaluation. The launcher adds it.</summary>
+    /// <summary>The rest of the trial's time. The launcher adds it.</summary>
     public double StartUpSeconds { get; init; }
 
-    /// <summary>null unless a framework has told their number. The launcher adds them.</summary>
+    /// <summary>null unless a framework has told their number.</summary>
     public TrialEvaluations? Evaluations { get; init; }
 
     public int Workers { get; init; }
@@ -99,9 +96,7 @@ internal sealed record TrialReport
     {
         if (StoredJson.TryParse(folder.Read(Entry), TrialJson.Default.TrialReport) is not { } report)
             return null;
-        TrialEvaluations? evaluations = StoredJson.TryParse(folder.Read(EvaluationsEntry), TrialJson.Default.TrialEvaluations);
-        double startUp = elapsed.TotalSeconds - report.TrainingSeconds - (evaluations?.Seconds ?? 0);
-        return report with { StartUpSeconds = Math.Max(0, startUp), Evaluations = evaluations };
+        return report with { StartUpSeconds = Math.Max(0, elapsed.TotalSeconds - report.TrainingSeconds) };
     }
 
     /// <exception cref="IOException">The folder cannot be written.</exception>

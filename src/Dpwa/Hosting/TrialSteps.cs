@@ -29,6 +29,12 @@ internal sealed class TrialSteps
     private readonly List<TimeSpan> _durations = [];
     private TimeSpan _warmUpEndedAt;
     private TimeSpan _lastEndedAt;
+    private TimeSpan? _evaluatesSince;
+
+    /// <summary>The time of all evaluations, during which the clock of the steps stands still.</summary>
+    private TimeSpan _evaluated;
+
+    public TimeSpan LongestEvaluation { get; private set; }
 
     public int Count { get; private set; }
 
@@ -54,8 +60,8 @@ internal sealed class TrialSteps
         }
     }
 
-    /// <summary>The time that all steps would have taken if those of the warm-up were as fast as the others.</summary>
-    public TimeSpan TimeWhenWarm => _lastEndedAt - _warmUpEndedAt + WarmUp * (Duration ?? TimeSpan.Zero);
+    /// <summary>The time of all steps and evaluations if the steps of the warm-up had been as fast as the others.</summary>
+    public TimeSpan TimeWhenWarm => _lastEndedAt - _warmUpEndedAt + WarmUp * (Duration ?? TimeSpan.Zero) + _evaluated;
 
     private TimeSpan Median => _durations.Order().ElementAt(_durations.Count / 2);
 
@@ -68,6 +74,22 @@ internal sealed class TrialSteps
         }
     }
 
+    /// <summary>Records that the program begins or ends an evaluation. Only some frameworks tell that.</summary>
+    public void SetEvaluating(bool isEvaluating, TimeSpan now)
+    {
+        if (isEvaluating)
+        {
+            _evaluatesSince ??= now;
+            return;
+        }
+
+        TimeSpan duration = now - (_evaluatesSince ?? now);
+        _evaluatesSince = null;
+        _evaluated += duration;
+        if (duration > LongestEvaluation)
+            LongestEvaluation = duration;
+    }
+
     /// <summary>Records the end of a step.</summary>
     /// <param name="now">The time.</param>
     /// <param name="shareOfBatch">
@@ -75,6 +97,9 @@ internal sealed class TrialSteps
     /// </param>
     public void Add(TimeSpan now, double shareOfBatch)
     {
+        // A loader that stays open across steps belongs to the training.
+        _evaluatesSince = null;
+        now -= _evaluated;
         Count++;
         if (Count <= WarmUp)
             _warmUpEndedAt = now;

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Globalization;
 using Dpwa.Configuration;
 using Dpwa.Execution;
 using Dpwa.Methods;
@@ -18,6 +19,9 @@ namespace Dpwa.Hosting;
 /// </remarks>
 internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func<BoundParts> model, StateStore folder)
 {
+    /// <summary>The Python package writes the number of the run's evaluations to this entry, if the framework tells it.</summary>
+    private const string EvaluationsEntry = "evaluations";
+
     private readonly TrialSteps _steps = new();
     private long _samples;
 
@@ -41,6 +45,9 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
     /// <summary>Stands in for every connection to a peer.</summary>
     public static ValueTask<IDuplex> RefuseConnection() =>
         throw new TransportException(new Failure(FailureKind.Unreachable, "a trial has no peers"));
+
+    /// <inheritdoc cref="TrialSteps.SetEvaluating"/>
+    public void SetEvaluating(bool isEvaluating) => _steps.SetEvaluating(isEvaluating, context.Now);
 
     /// <summary>Counts a step. After the last one, it does not return.</summary>
     public void Stepped()
@@ -72,6 +79,10 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
         never.Wait();
     }
 
+    private TrialEvaluations? ReadEvaluations() => int.TryParse(folder.Read(EvaluationsEntry), CultureInfo.InvariantCulture, out int count)
+        ? new TrialEvaluations(count, _steps.LongestEvaluation.TotalSeconds)
+        : null;
+
     private TrialReport CreateReport()
     {
         DpwaOptions options = context.Options;
@@ -91,6 +102,7 @@ internal sealed class TrialWorker(WorkerContext context, TrainingLoop loop, Func
             UpdatesMade = _steps.Count,
             UpdateSeconds = _steps.Duration?.TotalSeconds * plan.MeanShareOfBatch,
             TrainingSeconds = _steps.TimeWhenWarm.TotalSeconds,
+            Evaluations = ReadEvaluations(),
             Workers = workers,
             Weights = layout.ElementsOf(TensorRole.Parameter),
             ModelBytes = layout.PayloadLength,

@@ -332,7 +332,11 @@ internal sealed class Worker : IDisposable, IAsyncDisposable
     public UpdateResult? EndStep(double loss, TimeSpan limit) => ResultOf(EndStepAsync(loss, _block, limit));
 
     /// <summary>Sets whether the status shows that the program is evaluating. The end of a step resets that.</summary>
-    public void SetEvaluating(bool isEvaluating) => _runtime.IsEvaluating = isEvaluating;
+    public void SetEvaluating(bool isEvaluating)
+    {
+        _runtime.IsEvaluating = isEvaluating;
+        _parts.Trial?.SetEvaluating(isEvaluating);
+    }
 
     /// <summary>Sets the evaluation that the status shows.</summary>
     public void ReportEvaluation(Evaluation evaluation) => _runtime.Evaluation = evaluation;

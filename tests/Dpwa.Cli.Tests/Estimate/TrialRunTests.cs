@@ -91,6 +91,8 @@ public sealed class TrialRunTests : CommandTest
     [InlineData("--names", "w1")]
     [InlineData("--run", "first")]
     [InlineData("--price", "-1")]
+    [InlineData("--price", "0,40")]
+    [InlineData("--lr-factor", "1,5")]
     [InlineData("--workers", "1")]
     public async Task Options_that_do_not_fit_a_trial_are_refused(params string[] options)
     {

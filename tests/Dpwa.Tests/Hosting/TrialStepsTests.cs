@@ -39,6 +39,22 @@ public sealed class TrialStepsTests
     }
 
     [Fact]
+    public void Evaluations_that_the_program_announces_are_no_part_of_the_steps_however_frequent()
+    {
+        while (!_steps.AreEnough)
+        {
+            _steps.SetEvaluating(true, _now);
+            _now += TimeSpan.FromSeconds(_steps.Count == 1 ? 7 : 5);
+            _steps.SetEvaluating(false, _now);
+            Take(1);
+        }
+
+        Assert.Equal(TimeSpan.FromSeconds(1), _steps.Duration);
+        Assert.Equal(TimeSpan.FromSeconds(7), _steps.LongestEvaluation);
+        Assert.Equal(_now, _steps.TimeWhenWarm);
+    }
+
+    [Fact]
     public void Too_few_steps_give_no_result()
     {
         Take(1, 1, 1, 1, 1);

@@ -43,12 +43,18 @@ def with_trainer(net, checkpoint=None):
 
 
 def with_evaluating_trainer(net):
-    from transformers import Trainer, TrainingArguments
+    from transformers import Trainer, TrainerCallback, TrainingArguments
+
+    class SavesBest(TrainerCallback):
+        def on_evaluate(self, *_, **__):
+            save("best")
 
     args = TrainingArguments(
-        "out", use_cpu=True, num_train_epochs=2, eval_strategy="steps", eval_steps=2
+        "out", use_cpu=True, max_steps=4000, eval_strategy="steps", eval_steps=400, eval_delay=1000
     )
-    Trainer(net, args, train_dataset=SAMPLES, eval_dataset=SAMPLES[:8]).train()
+    Trainer(
+        net, args, train_dataset=SAMPLES, eval_dataset={"a": SAMPLES[:8]}, callbacks=[SavesBest]
+    ).train()
 
 
 def with_repeats(net):
@@ -80,13 +86,15 @@ def with_lightning(net, validation=None, resumed=None, **options):
         def validation_step(self, batch):
             self.net(**batch)
 
+        def on_validation_end(self):
+            save("best")
+
         def configure_optimizers(self):
             return torch.optim.SGD(net.layer.parameters(), 0.01)
 
     checkpoint = L.pytorch.callbacks.ModelCheckpoint("out", every_n_train_steps=1, save_last=True)
-    trainer = L.Trainer(
-        accelerator="cpu", max_epochs=2, log_every_n_steps=1, callbacks=checkpoint, **options
-    )
+    options.setdefault("max_epochs", 2)
+    trainer = L.Trainer(accelerator="cpu", log_every_n_steps=1, callbacks=checkpoint, **options)
     trainer.fit(Module(), DataLoader(SAMPLES, 8), validation, ckpt_path=resumed)
 
 
@@ -95,9 +103,8 @@ def with_lightning_checkpoint(net):
 
 
 def with_validating_lightning(net, resumed=None):
-    with_lightning(
-        net, DataLoader(SAMPLES[:8], 8), resumed, val_check_interval=2, num_sanity_val_steps=0
-    )
+    schedule = dict(max_epochs=14, check_val_every_n_epoch=5, val_check_interval=0.25)
+    with_lightning(net, DataLoader(SAMPLES[:8], 8), resumed, num_sanity_val_steps=0, **schedule)
 
 
 def with_five_samples(net):

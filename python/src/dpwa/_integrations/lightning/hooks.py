@@ -27,6 +27,9 @@ START_HOOKS = ("on_fit_start", "on_train_start")
 # The last argument of these hooks is the index of the batch.
 BATCH_HOOKS = ("on_train_batch_start", "on_train_batch_end")
 
+# These hooks get the results of a validation, so the extra one of a trial skips them.
+RESULT_HOOKS = ("on_validation_batch_end", "on_validation_epoch_end", "on_validation_end")
+
 # While the worker trains, these methods run before and after the program's hooks.
 BEFORE: dict[str, Callable[[Fit], None]] = {
     "on_train_batch_end": Fit.update_role,
@@ -75,6 +78,8 @@ def call_hook(
 
     if hook in BEFORE:
         BEFORE[hook](fit)
+    if hook in RESULT_HOOKS and fit.loops.is_in_trial_validation:
+        return None
     if hook in BATCH_HOOKS:
         args = (*args[:-1], fit.loops.index_for_hook(args[-1]))
     with ranks.guard(fit.is_main_worker):

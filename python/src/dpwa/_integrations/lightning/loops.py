@@ -14,9 +14,9 @@ import enum
 from typing import TYPE_CHECKING, Callable
 
 from ..._data import share_of
+from .. import trial
 from ..counters import EPOCH_TOLERANCE, Count, in_step, moved, shifted
 from ..session import Session
-from ..trial import TimedEvaluation
 from . import internals
 from .accumulation import DividedAccumulation
 from .internals import Fetcher
@@ -73,7 +73,10 @@ class RunLoops:
         self._epoch = 0
         self._epoch_start_step = 0
         self._is_validation_due = False
-        self._trial_validation = TimedEvaluation.in_trial(self._count_validations())
+
+        self._owes_trial_validation = trial.plan_evaluations(self._count_validations())
+        #: Whether Lightning validates only because ``dpwa run --estimate`` wants to time that.
+        self.is_in_trial_validation = False
 
         # The work of this worker alone.
         self._previous_batch_index = -1
@@ -173,8 +176,7 @@ class RunLoops:
     # Batches.
 
     def _run_batch(self, run: Callable[[Fetcher], None], fetcher: Fetcher) -> None:
-        if self._trial_validation:
-            self._trial_validation.end()
+        self.is_in_trial_validation = False
         follows_epochs = self._follows is Follows.STEPS_AND_EPOCHS
         if follows_epochs and fetcher.done:
             # A fast worker exhausts its loader before the run's epoch ends, and needs another pass.
@@ -285,11 +287,17 @@ class RunLoops:
     # Validation.
 
     def _should_validate(self, decide: Callable[[Fetcher], bool], fetcher: Fetcher) -> bool:
+        is_planned = self._is_validation_planned(decide, fetcher)
+        # After a resume, Lightning also asks before the first batch, but does not validate.
+        if self._owes_trial_validation and self._own_batches > 0:
+            self._owes_trial_validation = False
+            self.is_in_trial_validation = not is_planned
+            return True
+        return is_planned
+
+    def _is_validation_planned(self, decide: Callable[[Fetcher], bool], fetcher: Fetcher) -> bool:
         """Replaces Lightning's test for a multiple of the interval, which a step may jump over."""
         trainer = self._trainer
-        if self._trial_validation:
-            # After a resume, Lightning also asks before the first batch, but does not validate.
-            return self._own_batches > 0 and self._trial_validation.begin()
         if internals.validation_interval(trainer) is None or trainer.should_stop:
             return decide(fetcher)
         return self._is_validation_due and internals.validates_in_this_epoch(trainer)
@@ -306,7 +314,10 @@ class RunLoops:
         if trainer.check_val_every_n_epoch is None:
             return int(epochs * trainer.num_training_batches / interval)
         per_epoch = trainer.num_training_batches // interval
-        return int(epochs / trainer.check_val_every_n_epoch * per_epoch)
+        every = trainer.check_val_every_n_epoch
+        whole_epochs, rest = divmod(epochs, 1)
+        validates_in_rest = (whole_epochs + 1) % every == 0
+        return int((whole_epochs // every + (rest if validates_in_rest else 0)) * per_epoch)
 
     def _has_passed_validation(self, batches_before: int) -> bool:
         interval = internals.validation_interval(self._trainer)

@@ -287,8 +287,8 @@ def maybe_log_save_evaluate(
     run = worker.run
     run.progress.overwrite_loss(tr_loss)
     with worker.showing_whole_accumulation():
-        with run.progress.timing_trial():
-            original(tr_loss, *args, **kwargs)
+        worker.evaluate_if_trial()
+        original(tr_loss, *args, **kwargs)
         run.history.publish_if_grown(len(trainer.state.log_history))
 
         # The run must end here. By on_train_end, the Trainer has already loaded its best model.

@@ -6,17 +6,14 @@ A worker does only a part of the work, so its numbers are overwritten after each
 
 from __future__ import annotations
 
-import contextlib
 import enum
 import math
-from collections.abc import Iterator
 
 import torch
 from transformers import Trainer, TrainerState, TrainingArguments
 
 from ..counters import EPOCH_TOLERANCE
 from ..session import Session
-from ..trial import TimedEvaluation
 from . import internals
 
 
@@ -66,7 +63,6 @@ class Progress:
         # A checkpoint that was written without Dpwa has tokens that the run's totals lack.
         self._tokens_before_run = max(0, state.num_input_tokens_seen - metrics.tokens)
         self._flos_before_step = 0.0
-        self._trial_evaluation = TimedEvaluation.in_trial(self._count_evaluations(state))
 
     def begin(self, state: TrainerState) -> None:
         """Makes the Trainer continue from the run's position, as if it had trained up to there."""
@@ -115,25 +111,6 @@ class Progress:
         self._metrics_at_last_log = metrics
         if math.isfinite(mean_loss):
             loss_sum.fill_(mean_loss * steps)
-
-    @contextlib.contextmanager
-    def timing_trial(self) -> Iterator[None]:
-        """In a trial, lets the Trainer evaluate only within the first of these blocks."""
-        if self._trial_evaluation is None:
-            yield
-            return
-        self._trainer.control.should_evaluate = self._trial_evaluation.begin()
-        yield
-        self._trial_evaluation.end()
-
-    def _count_evaluations(self, state: TrainerState) -> int | None:
-        """Returns the evaluations of the whole training, or ``None`` if they are unknown."""
-        strategy = self._trainer.args.eval_strategy
-        if strategy == "no":
-            return 0
-        is_by_steps = strategy == "steps"
-        interval = state.eval_steps if is_by_steps else self._training.core.feed.steps_per_epoch
-        return math.ceil(state.max_steps / interval) if interval else None
 
     def _overwrite_counters(self, state: TrainerState) -> None:
         # Trick: the run's step may skip numbers, so the Trainer gets it as a Count, with which

@@ -15,9 +15,10 @@ from ..._native.engine import ConfigurationError
 from ..._patches.members import replaced
 from ..._schedules.follow import Pace
 from ...training import Training
+from .. import evaluations, trial
 from ..overrides import Function, Overrides
 from ..session import Session
-from . import internals
+from . import internals, trial_evaluation
 from .accumulation import TrainerAccumulation
 from .callbacks import TrainerHistory, is_tracker
 from .checkpoints import has_vanished, with_later_ones
@@ -71,6 +72,7 @@ class TrainerWorker:
         #: ``None`` unless the loop is running with a part of the program's gradient accumulation.
         self.divided: TrainerAccumulation | None = None
         self._run: Run | None = None
+        self._owes_trial_evaluation = False
 
     @property
     def run(self) -> Run:
@@ -185,6 +187,15 @@ class TrainerWorker:
         progress = Progress(trainer, session, state)
         progress.begin(state)
         self._run = Run(training, progress, main_process, history)
+        count = trial_evaluation.count(trainer, state, training.core.feed.steps_per_epoch)
+        self._owes_trial_evaluation = trial.plan_evaluations(count)
+
+    def evaluate_if_trial(self) -> None:
+        """Runs the evaluation that ``dpwa run --estimate`` times. Call it after each step."""
+        if self._owes_trial_evaluation:
+            self._owes_trial_evaluation = False
+            with evaluations.evaluating(self.run.training):
+                trial_evaluation.run_batches(self.trainer)
 
     def disable_data_skip(self) -> None:
         """Keeps a resumed Trainer from skipping the batches that its checkpoint has trained on.

@@ -19,11 +19,10 @@ from ..._native.log import LOGGER
 from ..._patches.members import replaced
 from ..._process import identity, nesting, program
 from ..._training.resumption import KEY
-from .. import evaluations
+from .. import evaluations, trial
 from ..history import History, HistoryPart
 from ..overrides import Function
 from ..session import LoopEnd, Session
-from ..trial import TimedEvaluation
 from . import arguments, console, epochs, internals
 from .callbacks import Callbacks
 from .folder import RunFolder
@@ -45,7 +44,7 @@ class YoloWorker:
     _history: History
     _patience: float
     _first_epoch: int
-    _trial_validation: TimedEvaluation | None
+    _owes_trial_validation: bool
 
     def __init__(self, trainer: BaseTrainer) -> None:
         require_members(trainer)
@@ -133,8 +132,8 @@ class YoloWorker:
             self._begin_epoch()
         elif event == "on_train_batch_start":
             self._steps.begin_batch()
-        elif event == "on_train_batch_end":
-            self._validate_if_trial()
+        elif event == "on_train_batch_end" and self._owes_trial_validation:
+            self._validate_for_trial()
         elif event == "on_fit_epoch_end" and not self._session.training.done:
             self._history.publish()
 
@@ -143,7 +142,7 @@ class YoloWorker:
         self._patience = trainer.stopper.patience
         # YOLO always validates the last epoch, and then once more the best model.
         validations = 1 + (trainer.epochs if trainer.args.val else 1)
-        self._trial_validation = TimedEvaluation.in_trial(validations)
+        self._owes_trial_validation = trial.plan_evaluations(validations)
         resumed_epoch = trainer.start_epoch
         self._join(resumed_epoch)
         run_epoch = min(self._session.training.epoch, trainer.epochs - 1)
@@ -257,8 +256,7 @@ class YoloWorker:
         On a GPU, YOLO converts it to float16 and back in inference mode. That would leave tensors
         to which the final merge cannot write.
         """
-        trial = self._trial_validation
-        if self._loader.skips_epoch or (trial and not trial.begin()):
+        if self._loader.skips_epoch:
             return self._trainer.metrics, None
         average = self._trainer.ema
         training = self._session.training
@@ -267,10 +265,10 @@ class YoloWorker:
         evaluations.report(training, int(training.clock + TOLERANCE), metrics or {})
         return metrics, fitness
 
-    def _validate_if_trial(self) -> None:
-        if self._trial_validation:
+    def _validate_for_trial(self) -> None:
+        self._owes_trial_validation = False
+        with replaced(self._trainer.validator, "run_callbacks", lambda event: None):
             self._trainer.validate()
-            self._trial_validation.end()
 
     def handle_nan_recovery(self, original: Function, epoch: int) -> bool:
         """Never reloads last.pt, because the engine has already restored a model with a NaN."""
