@@ -137,7 +137,7 @@ def start_preempted(internet: Internet, folder: Path) -> list[Machine]:
     machines[0].wait_until(
         lambda: any(progress >= PREEMPTED_AT for progress, *_ in steps_in(folder))
     )
-    (first,) = (machine for machine in machines if "w1 started" in machine.output)
+    (first,) = (machine for machine in machines if "runs w1" in machine.output)
     internet.take_away(first.namespace)
     machines.remove(first)
     return [*machines, Machine(internet, folder / "replacement", block("dpwa run"))]
