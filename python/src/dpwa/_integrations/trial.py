@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from typing import Callable
 
 from .._islands.group import current_island
 
@@ -16,9 +17,9 @@ from .._islands.group import current_island
 FOLDER = os.environ.get("DPWA_TRIAL")
 
 
-def plan_evaluations(count: int | None) -> bool:
-    """Reports the evaluations of the whole run. Returns whether this is a trial that needs one."""
-    if not FOLDER or count is None:
+def plan_evaluations(count_them: Callable[[], int | None]) -> bool:
+    """In a trial, reports the evaluations of the whole run, and returns whether there are any."""
+    if not FOLDER or (count := count_them()) is None:
         return False
     if current_island().rank == 0:
         Path(FOLDER, "evaluations").write_text(str(count), "utf-8")

@@ -74,7 +74,7 @@ class RunLoops:
         self._epoch_start_step = 0
         self._is_validation_due = False
 
-        self._owes_trial_validation = trial.plan_evaluations(self._count_validations())
+        self._owes_trial_validation = trial.plan_evaluations(self._count_validations)
         #: Whether Lightning validates only because ``dpwa run --estimate`` wants to time that.
         self.is_in_trial_validation = False
 

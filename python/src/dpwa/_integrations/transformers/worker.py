@@ -187,8 +187,9 @@ class TrainerWorker:
         progress = Progress(trainer, session, state)
         progress.begin(state)
         self._run = Run(training, progress, main_process, history)
-        count = trial_evaluation.count(trainer, state, training.core.feed.steps_per_epoch)
-        self._owes_trial_evaluation = trial.plan_evaluations(count)
+        self._owes_trial_evaluation = trial.plan_evaluations(
+            lambda: trial_evaluation.count(trainer, state, training.core.feed.steps_per_epoch)
+        )
 
     def evaluate_if_trial(self) -> None:
         """Runs the evaluation that ``dpwa run --estimate`` times. Call it after each step."""

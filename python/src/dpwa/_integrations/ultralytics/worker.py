@@ -142,7 +142,7 @@ class YoloWorker:
         self._patience = trainer.stopper.patience
         # YOLO always validates the last epoch, and then once more the best model.
         validations = 1 + (trainer.epochs if trainer.args.val else 1)
-        self._owes_trial_validation = trial.plan_evaluations(validations)
+        self._owes_trial_validation = trial.plan_evaluations(lambda: validations)
         resumed_epoch = trainer.start_epoch
         self._join(resumed_epoch)
         run_epoch = min(self._session.training.epoch, trainer.epochs - 1)
