@@ -72,7 +72,7 @@ class Outages(Workspace):
     def lose(self, team, ranks, kept=0):
         until(
             lambda: (
-                max(map(int, re.findall(r"Saved .*\((\d+) steps", self.log.read_text())), default=0)
+                max(map(int, re.findall(r"Saved .*\(step (\d+)", self.log.read_text())), default=0)
                 >= kept
             )
         )
