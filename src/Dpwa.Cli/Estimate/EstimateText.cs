@@ -6,7 +6,7 @@ namespace Dpwa.Cli.Estimate;
 
 /// <summary>Formats the result of <c>dpwa run --estimate</c> for 80 columns.</summary>
 /// <param name="estimates">One estimate for each way in which the machines may connect. Their times are the same.</param>
-/// <param name="prices">What the user pays.</param>
+/// <param name="prices">The prices of the machines and the traffic.</param>
 /// <param name="ansi">The colors.</param>
 internal sealed partial class EstimateText(IReadOnlyList<TrialEstimate> estimates, Prices prices, Ansi ansi)
 {

@@ -2,7 +2,7 @@ using Dpwa.Hosting;
 
 namespace Dpwa.Cli.Estimate;
 
-/// <summary>What the user pays, in any currency. A price that was not given is null, and so is its cost.</summary>
+/// <summary>The prices that the user pays, in any currency. A price that was not given is null, and so is its cost.</summary>
 /// <param name="PerHour">The price of one machine for an hour.</param>
 /// <param name="PerGigabyte">The price of a gigabyte that a machine or the relay uploads.</param>
 internal sealed record Prices(double? PerHour = null, double? PerGigabyte = null)

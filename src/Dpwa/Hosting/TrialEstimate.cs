@@ -30,7 +30,7 @@ internal sealed record RunTimes(double StartUp, double FirstCopy, double Trainin
     public double Total => StartUp + Math.Max(FirstCopy, Training + Evaluations) + End;
 }
 
-/// <summary>What a run uploads.</summary>
+/// <summary>The bytes that a run uploads.</summary>
 /// <param name="Machines">The bytes from all machines together.</param>
 /// <param name="Relay">The bytes from the relay.</param>
 internal sealed record RunTraffic(double Machines, double Relay)
@@ -142,7 +142,7 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
 
     private double SecondsPerModel => trial.ModelBytes / LinkRate;
 
-    /// <summary>What a worker sends to the saver in the final merge.</summary>
+    /// <summary>The bytes that a worker sends to the saver in the final merge.</summary>
     private double ContributionBytes => IsSparse ? BlockCodec.ResidualBytesPerWeight * trial.Weights : trial.ModelBytes;
 
     private double FirstCopySeconds => HasRelay ? SecondsPerModel / (1 - CopyPriority.Floor) : 0;
