@@ -49,7 +49,7 @@ public class SparseBenchmarks
         _messages = [.. _blocks.Select(block => MessageFor(block.Count, random))];
         (_anchor, _changes) = (_model.ToSnapshot(), new(_blocks, StripeMap.For(_method, _blocks.Length)));
         MethodParts parts = _worker.Worker.Parts.Model!.Parts;
-        var publisher = new Publisher(parts.Context, parts.Ledgers, parts.Policies, parts.Live, parts.Contacts);
+        var publisher = new Publisher(parts.Context, parts.Ledgers, parts.Policies, parts.Live, parts.Contacts, new(parts.Server.Pinned));
         _block = new(_changes, new(isOn: true, _model.Layout.Tensors.Length), publisher, parts.Context.Peers, random);
         _method.Reset(_blocks.Length);
     }
