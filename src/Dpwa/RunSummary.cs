@@ -232,6 +232,7 @@ public sealed record RunSummary
         RunOutcome.Completed => $"The run is complete{(SamplesRead < PlannedSamples ? ", but some batches reached no step" : "")}.",
         RunOutcome.Finished => "The run has ended.",
         RunOutcome.Stopped => $"{StoppedBy} stopped the run{AtProgress}: {StopReason!.TrimEnd('.')}.{HowToContinue}",
+        RunOutcome.Incomplete when WasShutDown => $"The run was stopped{AtProgress}.",
         RunOutcome.Incomplete => $"The run ended{AtProgress}, because {WhyIncomplete}.",
         RunOutcome.Left => $"This worker left the run{AtProgress}, without the final model.",
         _ => $"The run had already ended, and {SavedBy} had the final model.",
@@ -284,6 +285,10 @@ public sealed record RunSummary
 
     /// <summary>Whether this worker has merged because it must shut down. A loop without a plan then only looks finished.</summary>
     internal bool IsLeaving { get; init; }
+
+    /// <summary>Whether the run is incomplete only because it was told to shut down, which is no failure.</summary>
+    internal bool WasShutDown =>
+        this is { Outcome: RunOutcome.Incomplete, IsLeaving: true, HasLostOwnData: false, HasLostFinalModel: false };
 
     /// <summary>The steps, the accumulation and the factor in words; null if Dpwa has not changed the recipe.</summary>
     internal string? Recipe { get; init; }

@@ -36,7 +36,7 @@ internal static class LastLines
     {
         bool isDone = run.Outcome is RunOutcome.Completed or RunOutcome.Finished;
         if (!isDone)
-            yield return Warning(run.Headline);
+            yield return run.WasShutDown ? Information(run.Headline) : Warning(run.Headline);
         if (run.Outcome is RunOutcome.Left or RunOutcome.AlreadyEnded)
             yield break;
 

@@ -1,7 +1,9 @@
 using Dpwa.FinalMerge;
 using Dpwa.Membership;
+using Dpwa.Monitoring;
 using Dpwa.Tests.Runs;
 using Dpwa.Training;
+using Microsoft.Extensions.Logging;
 
 namespace Dpwa.Tests.FinalMerge;
 
@@ -40,6 +42,19 @@ public sealed class ThroughputTests
             "Saved by w1: /out",
         ];
         Assert.Equal(expected, LastLines.Of(Summary(First, Second)).Select(line => line.Text));
+    }
+
+    [Theory]
+    [InlineData(true, LogLevel.Information, "The run was stopped at 50 % of the planned training.")]
+    [InlineData(false, LogLevel.Warning, "The run ended at 50 % of the planned training, because")]
+    public void An_unfinished_run_is_a_warning_unless_it_was_told_to_stop(bool isLeaving, LogLevel level, string headline)
+    {
+        RunSummary run = Summary(First, Second) with { Outcome = RunOutcome.Incomplete, PlannedSamples = 32_000, IsLeaving = isLeaving };
+
+        MessageLine first = LastLines.Of(run).First();
+
+        Assert.Equal(level, first.Level);
+        Assert.StartsWith(headline, first.Text);
     }
 
     [Theory]
