@@ -42,6 +42,7 @@ internal sealed record WorkerView(WorkerAddress Endpoint, WatchState State, Date
         { State: WatchState.Running, Status.Phase: WorkerPhase.Merged } => "merged",
         { State: WatchState.Running } => "running",
         { State: WatchState.Left } => "exited",
+        { State: WatchState.Waiting, IsAbsent: true, Machine: not null } => "starting",
         { State: WatchState.Waiting, IsAbsent: true } => "not running",
         { IsAbsent: true } => "not responding",
         { Failure.Kind: FailureKind.Unreachable } => "unreachable",

@@ -1,5 +1,7 @@
+using System.Net;
 using System.Text.Json.Nodes;
 using Dpwa.Cli.Tests.Support;
+using Dpwa.Transport.Sockets;
 
 namespace Dpwa.Cli.Tests.Remote;
 
@@ -40,6 +42,22 @@ public sealed class RemoteCommandTests : TokenTest
         Assert.Contains("No machine of the run 'a' is running", stop.ErrorText);
         Assert.False(Directory.Exists(variables["XDG_DATA_HOME"]));
         Assert.Contains("the token does not belong to the run", (await DpwaAsync("status", NewToken())).ErrorText);
+    }
+
+    [Fact]
+    [Slow]
+    public async Task A_program_that_has_not_joined_yet_is_shown_as_starting()
+    {
+        string token = NewToken();
+        await using DpwaProcess relay = await StartRelayAsync(token);
+        string address = $"127.0.0.1:{FreePorts.FindRange(IPAddress.Any, 1)}";
+        await using DpwaProcess machine =
+            StartOn("first", "run", "--join", token, "--address", address, "--", "sh", "-c", "echo importing; exec sleep 600");
+        await machine.Output.FirstAsync(line => line.EndsWith("| importing", StringComparison.Ordinal));
+
+        Command status = await DpwaAsync("status", token, "--timeout", "60");
+
+        Assert.Matches("w1 +starting", status.OutputText);
     }
 
     [Fact]
