@@ -36,7 +36,8 @@ internal sealed class RelayCommand : DpwaCommand
         "--keep", "DIR", "Keep the models in this folder, for 'dpwa pull' and for new workers after all have been lost.");
 
     private readonly Option<double> _saveInterval =
-        Value("--save-every", "SECONDS", "Time between two saves of the model (with --keep).", 60.0).AtLeast(1).AtMostADay();
+        Value("--save-every", "SECONDS", "Time between two saves of the model (with --keep).", RefreshSchedule.DefaultMinPause.TotalSeconds)
+            .AtLeast(1).AtMostADay();
 
     private readonly Option<IPEndPoint?> _metrics = MetricsServer.NewOption();
 

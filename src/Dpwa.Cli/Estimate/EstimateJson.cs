@@ -31,7 +31,7 @@ internal static class EstimateJson
             ["recipeAccumulation"] = trial.RecipeAccumulation > 0 ? trial.RecipeAccumulation : null,
             ["resumes"] = trial.Resumes,
             ["hostBytes"] = first.HostBytes,
-            ["megabits"] = trial.MaxUpload ?? TrialEstimate.UsualUpload,
+            ["megabits"] = first.Megabits,
             ["transferTime"] = first.TransferTime,
             ["alone"] = new JsonObject
             {

@@ -1,5 +1,6 @@
 using Dpwa.FinalMerge;
 using Dpwa.Methods.OneWay;
+using Dpwa.Relays.Store;
 using Dpwa.Transport.Streams;
 
 namespace Dpwa.Hosting;
@@ -67,6 +68,9 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
     public bool HasRelay => route is PlannedRoute.ThroughRelay or PlannedRoute.DirectWithRelay;
 
     public bool IsSparse => trial.Method == GossipMethods.Sparse;
+
+    /// <summary>The upload of a machine in Mbit/s.</summary>
+    public double Megabits => trial.MaxUpload ?? UsualUpload;
 
     /// <summary>The additional host memory of a worker at its peak, mostly its anchor; null unless the method is sparse gossip.</summary>
     public double? HostBytes => IsSparse ? trial.ModelBytes + UpdateBytesPerWeight * trial.Weights + EngineBytes : null;
@@ -138,7 +142,7 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
     private double EvaluationSeconds => trial.Evaluations is { } evaluations ? evaluations.Count * evaluations.Seconds : 0;
 
     /// <summary>The bytes per second that a machine can upload.</summary>
-    private double LinkRate => (trial.MaxUpload ?? UsualUpload) * BytesPerMegabit;
+    private double LinkRate => Megabits * BytesPerMegabit;
 
     private double SecondsPerModel => trial.ModelBytes / LinkRate;
 
@@ -165,11 +169,14 @@ internal sealed class TrialEstimate(TrialReport trial, PlannedRoute route)
     };
 
     /// <summary>Returns the upload in Mbit/s at which the weights take so many updates to send.</summary>
-    public double MegabitsFor(double transferTime) => TransferTime * LinkRate / BytesPerMegabit / transferTime;
+    public double MegabitsFor(double transferTime) => TransferTime * Megabits / transferTime;
 
     private double ForwardedOf(double bytes) => route == PlannedRoute.ThroughRelay ? bytes : 0;
 
-    /// <summary>A relay takes the first and the final model. Without sparse gossip, it also takes one each minute.</summary>
-    private double RelayCopies(RunTimes times) =>
-        2 + (IsSparse ? 0 : Math.Floor(times.Training / Math.Max(TimeSpan.SecondsPerMinute, 4 * SecondsPerModel)));
+    /// <summary>A relay takes the first and the final model. Without sparse gossip, it also refreshes its copy in between.</summary>
+    private double RelayCopies(RunTimes times)
+    {
+        TimeSpan pause = RefreshSchedule.PauseAfter(TimeSpan.FromSeconds(SecondsPerModel), RefreshSchedule.DefaultMinPause);
+        return 2 + (IsSparse ? 0 : Math.Floor(times.Training / pause.TotalSeconds));
+    }
 }

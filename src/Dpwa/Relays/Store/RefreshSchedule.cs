@@ -11,6 +11,9 @@ namespace Dpwa.Relays.Store;
 /// <param name="minPause">The least time between two downloads, except after a single gap.</param>
 internal sealed class RefreshSchedule(TimeSpan minPause)
 {
+    /// <summary>The least pause, unless the relay's user sets another.</summary>
+    public static readonly TimeSpan DefaultMinPause = TimeSpan.FromMinutes(1);
+
     /// <summary>The pause after a download, in its durations, so that downloads take at most a fifth of one worker's upload.</summary>
     private const int PauseAfterDownload = 4;
 
@@ -28,11 +31,15 @@ internal sealed class RefreshSchedule(TimeSpan minPause)
     /// <summary>The pause after the last download.</summary>
     public TimeSpan Pause { get; private set; }
 
+    /// <summary>Returns the usual pause after a download.</summary>
+    public static TimeSpan PauseAfter(TimeSpan downloadTime, TimeSpan minPause) =>
+        TimeSpan.FromTicks(Math.Max(minPause.Ticks, PauseAfterDownload * downloadTime.Ticks));
+
     public void Downloaded(TimeSpan began, TimeSpan ended)
     {
         _downloadedAt = ended;
         _downloadTime = ended - began;
-        Pause = TimeSpan.FromTicks(Math.Max(minPause.Ticks, PauseAfterDownload * _downloadTime.Ticks));
+        Pause = PauseAfter(_downloadTime, minPause);
     }
 
     /// <summary>Waives the least pause after a gap, but not twice in a row. Workers that start apart often leave one gap.</summary>
