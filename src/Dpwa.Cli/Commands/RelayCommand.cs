@@ -59,7 +59,7 @@ internal sealed class RelayCommand : DpwaCommand
 
     protected override async Task<int> RunAsync(ParseResult arguments, CancellationToken ct)
     {
-        using PosixSignalRegistration? sizeLimit = SurviveFileSizeLimit();
+        SurviveFileSizeLimit();
         JoinToken token = TokenArgument.Read(arguments.GetValue(_token), "'dpwa relay'");
         int port = arguments.GetValue(_port) ?? (await LocalAddresses.FindOwnAsync(token.Addresses) ?? token.Addresses[0]).Port;
         using KeepFolder? keep = LockFolder(arguments.GetValue(_keep), token);
@@ -119,10 +119,13 @@ internal sealed class RelayCommand : DpwaCommand
     }
 
     /// <summary>Makes a write beyond <c>ulimit -f</c> fail like one to a full disk. By default, its signal ends the process.</summary>
-    private static PosixSignalRegistration? SurviveFileSizeLimit()
+    private static void SurviveFileSizeLimit()
     {
         const PosixSignal fileSizeLimitExceeded = (PosixSignal)25;
-        return OperatingSystem.IsWindows() ? null : PosixSignalRegistration.Create(fileSizeLimitExceeded, signal => signal.Cancel = true);
+        if (OperatingSystem.IsWindows()) return;
+
+        // Another thread handles the signal, and may get that of the last line after the command has returned. So the handler stays.
+        _ = GCHandle.Alloc(PosixSignalRegistration.Create(fileSizeLimitExceeded, signal => signal.Cancel = true));
     }
 
     /// <summary>A relay that keeps no models still remembers which runs have ended. Returns null without a home folder.</summary>
