@@ -1,5 +1,6 @@
 """Optimizers that are not PyTorch's, and the other means of docs/guides/trainers.md."""
 
+import math
 import time
 from typing import NamedTuple
 
@@ -90,9 +91,10 @@ def settings_in_steps(me, is_foreign):
     # A step's settings follow the progress before it. An exchange in the last step may have raised
     # the progress by a jump, so only the next step is sure to be past the ramps.
     step()
-    # The factors count the workers that train, so this one must have heard from the other.
+    # The factors count the workers that train, so this one must have heard from the other. And the
+    # steps above may have outrun the link, whose lead then lowers the rate until it has caught up.
     me.barrier.wait()
-    while not training.done and seen[-1].learning_rate < 0.07:
+    while not training.done and not math.isclose(seen[-1].learning_rate, 0.05 * math.sqrt(2)):
         time.sleep(0.02)
         step()
     me.barrier.wait()
