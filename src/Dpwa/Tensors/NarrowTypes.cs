@@ -108,15 +108,9 @@ internal static class NarrowTypes
     public static void Widen(ElementType type, ReadOnlySpan<byte> narrow, Span<float> wide)
     {
         if (type == ElementType.Float16)
-        {
             TensorPrimitives.ConvertToSingle(MemoryMarshal.Cast<byte, Half>(narrow), wide);
-            return;
-        }
-
-        // A bfloat16 is the upper half of a float32.
-        Span<uint> bits = MemoryMarshal.Cast<float, uint>(wide);
-        TensorPrimitives.ConvertTruncating(MemoryMarshal.Cast<byte, ushort>(narrow), bits);
-        TensorPrimitives.ShiftLeft(bits, 16, bits);
+        else
+            WidenBFloat16(MemoryMarshal.Cast<byte, ushort>(narrow), wide);
     }
 
     public static void Narrow(ElementType type, ReadOnlySpan<float> wide, Span<byte> narrow)
@@ -157,12 +151,30 @@ internal static class NarrowTypes
             some[i] = all[indices[i]];
     }
 
+    /// <summary>A bfloat16 is the upper half of a float32.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    private static void WidenBFloat16(ReadOnlySpan<ushort> narrow, Span<float> wide)
+    {
+        ReadOnlySpan<Vector<ushort>> from = MemoryMarshal.Cast<ushort, Vector<ushort>>(narrow);
+        Span<Vector<uint>> to = MemoryMarshal.Cast<float, Vector<uint>>(wide);
+        for (int i = 0; i < from.Length; i++)
+        {
+            to[2 * i] = Vector.WidenLower(from[i]) << 16;
+            to[2 * i + 1] = Vector.WidenUpper(from[i]) << 16;
+        }
+
+        for (int i = from.Length * Vector<ushort>.Count; i < narrow.Length; i++)
+            wide[i] = From(narrow[i]);
+    }
+
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private static void RoundToBFloat16(ReadOnlySpan<float> wide, Span<ushort> narrow)
     {
-        int i = 0, half = Vector<uint>.Count;
-        for (; i <= wide.Length - 2 * half; i += 2 * half)
-            Vector.Narrow(ToBFloat16(new(wide[i..])), ToBFloat16(new(wide[(i + half)..]))).CopyTo(narrow[i..]);
-        for (; i < wide.Length; i++)
+        ReadOnlySpan<Vector<float>> from = MemoryMarshal.Cast<float, Vector<float>>(wide);
+        Span<Vector<ushort>> to = MemoryMarshal.Cast<ushort, Vector<ushort>>(narrow[..wide.Length]);
+        for (int i = 0; i < to.Length; i++)
+            to[i] = Vector.Narrow(ToBFloat16(from[2 * i]), ToBFloat16(from[2 * i + 1]));
+        for (int i = to.Length * Vector<ushort>.Count; i < wide.Length; i++)
             narrow[i] = Rounded(BitConverter.SingleToUInt32Bits(wide[i]));
     }
 
