@@ -14,7 +14,8 @@ public class ConservationTests
     [InlineData(4, TransportChoice.Auto)]
     public async Task Averaging_conserves_the_sum_of_updates(int workers, TransportChoice transport)
     {
-        const int length = 100_001, exchanges = 40;
+        // With more steps, a worker whose peers stall could pass the staleness bound. One side then drops a concurrent swap by design.
+        const int length = 100_001, steps = 30;
 
         // A rejection is one-sided by design, and these models look like outliers whenever a peer's value is close to zero.
         var policies = new PolicyOptions { OutlierFilter = false };
@@ -29,6 +30,7 @@ public class ConservationTests
         for (int i = 0; i < workers; i++)
             mesh.Workers[i].UpdateWait(models[i], 1);
 
+        Assert.Contains(mesh.Workers.SelectMany(worker => worker.Peers), peer => peer.Exchanges > 0);
         Assert.All(models, model => Assert.Equal(-1, model.AsSpan().IndexOfAnyExcept(model[0])));
         Assert.Equal(learned.Sum(), models.Sum(model => (double)model[0]), 1e-3);
 
@@ -37,7 +39,7 @@ public class ConservationTests
             DpwaConnection node = mesh.Workers[worker];
             var random = new Random(worker);
             double sum = 0;
-            while (node.Peers.Sum(peer => peer.Exchanges) < exchanges)
+            for (int step = 0; step < steps; step++)
             {
                 // The end of the step races with the exchange. The next step does not, so that the trainers cannot starve it.
                 node.UpdateSend(models[worker], 1);
