@@ -6,6 +6,7 @@ import os
 import re
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import torch
@@ -84,7 +85,7 @@ class Run:
         return "\n".join(self.output.splitlines()[-25:])
 
     def _call(self, log):
-        """Returns the exit code, or ``None`` after a timeout."""
+        """Returns the exit code, or ``None`` if the command hangs."""
         process = subprocess.Popen(
             self._command,
             cwd=self._folder,
@@ -94,12 +95,19 @@ class Run:
             stderr=log,
         )
         try:
-            return process.wait(TIMEOUT)
-        except subprocess.TimeoutExpired:
-            return None
+            return self._wait(process)
         finally:
             process.terminate()  # dpwa run then ends its workers
             process.wait()
+
+    def _wait(self, process):
+        # A run on a busy CPU may take longer than TIMEOUT, so only the time without a step counts.
+        steps, last_step_time = self.steps(), time.monotonic()
+        while process.poll() is None and time.monotonic() - last_step_time < TIMEOUT:
+            time.sleep(0.1)
+            if (latest := self.steps()) != steps:
+                steps, last_step_time = latest, time.monotonic()
+        return process.returncode
 
 
 class Comparison:
