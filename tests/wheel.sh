@@ -35,10 +35,10 @@ RELEASE_DIR=$work timeout 120 bash release/check.sh archive
 "$present" -m pip install --no-index --no-cache-dir --no-compile --target "$work/site" "$work"/python/*.whl
 export PYTHONPATH=$work/site OMP_NUM_THREADS=1 PYTEST_ADDOPTS='-q -p no:cacheprovider'
 
-# run_tests PYTHON MARKERS. The timeout only ends a run that hangs: beside another step of .ci/run, these tests get a part of one core.
-run_tests() { timeout 3600 "$1" -m pytest python/tests -m "$2"; }
+# run_tests PYTHON ARGUMENT... The timeout only ends a run that hangs: beside another step of .ci/run, these tests get a part of one core.
+run_tests() { timeout 3600 "$1" -m pytest "${@:2}"; }
 
-run_tests "$python" installed
+run_tests "$python" python/tests -m installed
 
 # A wheel may be copied to an older machine, so its command and its portable engine must run on a processor without AVX.
 if [ "$(uname -m)" = x86_64 ]; then
@@ -49,14 +49,14 @@ fi
 
 # Debian's PyTorch is some years old. It has the adapters, but not dpwa.Training. It gets the portable engine, which the
 # other tests would not load on this processor.
-DPWA_LIBRARY=$work/site/dpwa/libdpwa.so run_tests "$python" 'not (installed or selftest or terminal)'
+DPWA_LIBRARY=$work/site/dpwa/libdpwa.so run_tests "$python" python/tests -m 'not (installed or selftest or terminal)'
 
 # Besides the examples, these use features of the compiled command that the installed tests do not: invitations and islands.
-DPWA_TEST_FRAMEWORKS=required run_tests "$present" 'examples or wheel'
+DPWA_TEST_FRAMEWORKS=required run_tests "$present" python/tests -m 'examples or wheel'
 
 # The self-test passes on both devices, and notices mutants. Its two workers share one of the simulated GPUs.
-run_tests "$present" selftest
-DPWA_TEST_DEVICE=simulated CUDA_VISIBLE_DEVICES=1 run_tests "$present" 'selftest and gpu'
+run_tests "$present" python/tests -m selftest
+DPWA_TEST_DEVICE=simulated CUDA_VISIBLE_DEVICES=1 run_tests "$present" python/tests -m 'selftest and gpu'
 
 # Under torchrun, the workers find each other without the dpwa command.
 example=$PWD/examples/pytorch/quickstart.py
